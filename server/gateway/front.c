@@ -374,7 +374,7 @@ bool front_is_relaxed(const struct client *c)
     return o->gateway.consistency == GATEWAY_RELAXED && !o->replication.strong && !c->tracking;
 }
 
-/* SPUBLISH always runs in a session, which keeps the order of its messages (classes/publishing.c). */
+/* SPUBLISH runs in a session, unless the dispatcher has taken it as a plain command with a local key. */
 static bool is_for_shard_channel(const struct gateway_request *r)
 {
     return r->cmd->row->routing == ROUTING_CHANNEL;

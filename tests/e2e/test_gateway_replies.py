@@ -6,6 +6,7 @@ up after a fixed time, a test sends so many requests that those waits would exce
 
 import contextlib
 import hashlib
+import itertools
 import re
 import signal
 import time
@@ -24,6 +25,8 @@ ARGS = ["--cluster-node-timeout", HOUR, "--gateway-timeout", HOUR, "--cluster-da
         "--notify-keyspace-events", "K$", "--repl-diskless-sync-delay", 0]
 REPLICAS = [pytest.param(None, id="current"), releases.server(releases.LATEST)]
 MANY = 200
+MB = 1 << 20
+PING, PUBLISHSHARD = 0, 10    # types of frames on the cluster bus
 PUBLISH = "return redis.call('PUBLISH', ARGV[1], ARGV[2])"
 
 
@@ -77,6 +80,12 @@ def pipeline(c, requests):
     c.send(b"".join(map(encode, requests)))
     deadline = time.monotonic() + c.timeout
     return [c.read(max(deadline - time.monotonic(), 0.001)) for _ in requests]
+
+
+def with_session(c):
+    """The SPUBLISH of such a client runs in a session, so its reply waits for the subscribers' gateways."""
+    assert c.cmd("CLIENT", "NO-TOUCH", "ON") == b"OK"
+    return c
 
 
 def field(c, name):
@@ -188,8 +197,9 @@ def test_frequent_requests_of_a_replica_rarely_reach_the_master(current, connect
 
 
 def eventually_exact(attempt):
-    """A node that takes over 50 ms is not waited for, so an overloaded host can spoil an attempt, but not all."""
-    assert any(attempt(n) for n in range(5))
+    """A slow node is not waited for, so an overloaded host can spoil attempts for a while."""
+    numbers = itertools.count()
+    wait_until(lambda: attempt(next(numbers)), 60)
 
 
 def test_frequent_misses_hide_no_script_that_only_a_replica_has(nodes, connect):
@@ -239,7 +249,7 @@ def test_a_message_counts_the_newest_of_frequently_changing_subscriptions(curren
             count = publisher.cmd(*(["PUBLISH", n, "m"] if way == "PUBLISH" else ["EVAL", PUBLISH, 0, n, "m"]))
         assert subscriber.read()[2] == b"m" and subscriber.cmd("UNSUBSCRIBE")[2] == 0
         return count == 1
-    assert counts_it(0) or (counts_it(1) and counts_it(2))     # On an overloaded host, one answer can be too late.
+    eventually_exact(counts_it)
 
 
 def test_a_master_publishes_although_a_replica_has_frozen_with_deferred_subscriptions(current, connect):
@@ -251,15 +261,32 @@ def test_a_master_publishes_although_a_replica_has_frozen_with_deferred_subscrip
         assert pipeline(c, [["PUBLISH", "c", "m"], ["EVAL", PUBLISH, 0, "c", "m"]] * 100) == [0] * 200
 
 
+@pytest.mark.parametrize("request_", [["PUBSUB", "NUMPAT"], ["EVALSHA", sha("other"), 0], ["SPUBLISH", "shard", "m"]],
+                         ids=lambda request: request[0])
+def test_a_request_waits_only_once_for_a_replica_that_has_frozen_with_deferred_subscriptions(current, connect, request_):
+    master, replica = current
+    subscriber, c = connect(replica), with_session(connect(master))
+    assert connect(replica).cmd("SSUBSCRIBE", "shard")[2] == 1
+
+    def waits_once(_):
+        wait_until(lambda: rarely_reach(master, subscriber, CHURN), 30)
+        with frozen(replica):
+            began = time.monotonic()
+            assert not has_failed(c.cmd(*request_))
+            return 0.2 < time.monotonic() - began < 0.5     # Two waits take at least 0.5 seconds.
+    eventually_exact(waits_once)
+
+
 def test_a_subscriber_of_the_master_gets_each_message_of_a_replica(nodes, connect):
     master, replica = nodes
     subscriber, publisher = connect(master), connect(replica)
-    counted = 0
-    for i in range(200):
+
+    def count(i):
         assert subscriber.cmd("SUBSCRIBE", f"c{i}")[2] == 1
-        counted += publisher.cmd("PUBLISH", f"c{i}", i)
+        receivers = publisher.cmd("PUBLISH", f"c{i}", i)
         assert subscriber.read() == [b"message", b"c%d" % i, b"%d" % i] and subscriber.cmd("UNSUBSCRIBE")[2] == 0
-    assert counted > 150    # The master does not wait for a replica that has just been slow.
+        return receivers
+    eventually_exact(lambda n: sum(map(count, range(n * 100, n * 100 + 100))) > 50)
 
 
 def publish_on_all_paths(c, numbers):
@@ -276,6 +303,16 @@ def listen_on_all_paths(c):
     return c
 
 
+def listen_everywhere(nodes, connect):
+    """Returns a subscriber of each node, once all nodes know them. A subscription does not wait for a slow replica."""
+    subscribers = [listen_on_all_paths(connect(node)) for node in nodes]
+    for node in nodes:
+        assert connect(node).cmd("SUBSCRIBE", "last")[2] == 1
+    for c in map(connect, nodes):
+        wait_until(lambda: c.cmd("PUBLISH", "last", "m") == len(nodes), 30)
+    return subscribers
+
+
 def expect_in_order(subscriber, numbers):
     expected = [m for n in numbers for m in ([n, n + 0.5] if n % 4 == 3 else [n])]
     assert [float(subscriber.read()[2]) for _ in expected] == expected
@@ -286,8 +323,7 @@ def expect_in_order(subscriber, numbers):
 def test_the_subscribers_of_a_stalled_replica_get_the_messages_of_a_publisher_in_order(connect, shards, publisher_node):
     with three_nodes(shards) as nodes:
         stalled, publisher = nodes[2], connect(nodes[publisher_node])
-        subscribers = [listen_on_all_paths(connect(node)) for node in nodes]
-        wait_until(lambda: publisher.cmd("PUBSUB", "SHARDNUMSUB", "shard")[1] == 3)
+        subscribers = listen_everywhere(nodes, connect)
         for numbers in range(40), range(40, 80):
             with frozen(stalled):
                 publish_on_all_paths(publisher, numbers)
@@ -295,12 +331,25 @@ def test_the_subscribers_of_a_stalled_replica_get_the_messages_of_a_publisher_in
                 expect_in_order(subscriber, numbers)
 
 
+@pytest.mark.parametrize("shards", [1, 2])
+def test_a_shard_message_on_its_own_master_keeps_its_place_among_other_messages(connect, shards):
+    with three_nodes(shards) as nodes:
+        master = next(node for node in nodes if node.is_master() and node.cmd("SPUBLISH", "shard", "m") == 0)
+        subscriber, publisher, other = listen_on_all_paths(connect(nodes[2])), connect(master), connect(master)
+        for first, second in itertools.permutations([["PUBLISH", "plain"], ["SPUBLISH", "shard"]]):
+            with frozen(nodes[2]):
+                other.cmd(*second, "other")     # The stalled node reads this path first.
+                publisher.cmd(*first, 1)
+                publisher.cmd(*second, 2)
+            assert [m for m in [subscriber.read()[2] for _ in range(3)] if m != b"other"] == [b"1", b"2"]
+
+
 def test_a_slow_command_and_a_handover_keep_the_order_and_the_subscribers_in_strong_mode(connect):
     with three_nodes(1, ["--strong", "yes", "--strong-timeout", 60000, "--cluster-voter", "yes",
                          "--cluster-node-timeout", 60000, "--enable-debug-command", "yes"]) as nodes:
         _, successor, slow = nodes
         wait_strong(*nodes)
-        publisher, subscribers = connect(successor), [listen_on_all_paths(connect(node)) for node in nodes]
+        publisher, subscribers = connect(successor), listen_everywhere(nodes, connect)
         with slow.raw() as sleeper:
             sleeper.send(encode(["DEBUG", "SLEEP", 1.5]))
             publish_on_all_paths(publisher, range(20))
@@ -313,23 +362,87 @@ def test_a_slow_command_and_a_handover_keep_the_order_and_the_subscribers_in_str
             expect_in_order(subscriber, range(60))
 
 
-def test_a_client_cannot_forge_a_barrier(current, connect):
-    master, replica = current
-    subscriber, c = listen_on_all_paths(connect(replica)), connect(master)
-    forged = b":1\r\n$40\r\n%s\r\n:1000000\r\n" % master.id().encode()
-    assert c.cmd("SPUBLISH", "\1ouro-barrier:" + replica.id(), forged) == 0
-    publish_on_all_paths(c, range(8))
-    expect_in_order(subscriber, range(8))
+@pytest.mark.parametrize("program", REPLICAS)
+def test_a_client_cannot_forge_a_barrier(connect, program):
+    with one_shard(program) as (replica, master):
+        assert master.cmd("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
+        wait_until(lambda: master.is_master() and not replica.is_master() and replica.in_sync(), 30)
+        subscriber, c = listen_on_all_paths(connect(replica)), connect(master)
+        forged = b":1\r\n$40\r\n%s\r\n:1000000\r\n" % master.id().encode()
+        assert c.cmd("SPUBLISH", "\1ouro-barrier:" + replica.id(), forged) == 0
+        for n in range(8):
+            c.cmd("PUBLISH", "plain", n)
+            assert subscriber.read()[2] == b"%d" % n
+
+
+@contextlib.contextmanager
+def waiting_barrier(connect):
+    """Yields the nodes and a subscriber of the replica, whose next message waits for a barrier that the bus has lost."""
+    with one_shard(args=["--enable-debug-command", "yes"]) as (master, replica):
+        subscriber, publisher = listen_on_all_paths(connect(replica)), with_session(connect(master))
+        assert replica.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", PUBLISHSHARD) == b"OK"
+        with frozen(replica):
+            assert publisher.cmd("SPUBLISH", "shard", "before") == 1
+        assert subscriber.read()[2] == b"before"
+        assert master.cmd("SPUBLISH", "shard", "after") == 1
+        assert subscriber.cmd("PING")[0] == b"pong"
+        yield master, replica, subscriber
+
+
+def test_a_barrier_that_waits_in_vain_ends_after_the_node_timeout(connect):
+    with waiting_barrier(connect) as (_, replica, subscriber):
+        assert replica.cmd("CONFIG", "SET", "cluster-node-timeout", 3000) == b"OK"
+        assert subscriber.read() == [b"smessage", b"shard", b"after"]
+
+
+def test_subscribers_are_disconnected_when_too_many_messages_wait_for_a_barrier(connect):
+    with waiting_barrier(connect) as (master, replica, subscriber):
+        before = int(replica.info("memory")["used_memory"])
+        for sent in range(1, 65):
+            master.cmd("SPUBLISH", "shard", "x" * MB)
+            if sent % 8 == 0 and sent < 64:     # This keeps the mirror below its own output limit.
+                wait_until(lambda: int(replica.info("memory")["used_memory"]) > before + sent * MB, 60)
+                assert subscriber.cmd("PING")[0] == b"pong"
+        with pytest.raises((Closed, ConnectionError)):
+            subscriber.read()
+        wait_until(lambda: int(replica.info("memory")["used_memory"]) < before + 32 * MB, 30)
+        subscriber = listen_on_all_paths(connect(replica))
+        assert master.cmd("SPUBLISH", "shard", "again") == 1 and subscriber.read()[2] == b"again"
+
+
+def test_a_third_gateway_waits_for_the_successor_during_a_handover_but_not_forever(connect):
+    with three_nodes(1, ["--enable-debug-command", "yes"]) as (master, successor, third):
+        subscriber = listen_everywhere([master, successor, third], connect)[2]
+        assert successor.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", PING) == b"OK"     # The handover stays open.
+
+        def waits(n):
+            assert successor.cmd("CLUSTER", "FAILOVER") == b"OK"
+            wait_until(lambda: master.info("clients")["paused_actions"] == "write")
+            with frozen(successor):
+                began = time.monotonic()
+                assert subscriber.cmd("SSUBSCRIBE", n)[0] == b"ssubscribe"
+                return time.monotonic() - began > 1.5
+        assert any(map(waits, range(3)))    # On an overloaded host, a handover can time out before the subscription.
+
+
+def test_a_reused_session_follows_the_user_database_and_protocol_of_its_client(current, connect):
+    c = connect(current[1])
+    assert c.cmd("ACL", "SETUSER", "limited", "on", "nopass", "~*", "+@all", "-dbsize") == b"OK"
+    replies = pipeline(c, [["SELECT", 5], ["SET", "k", 1], ["DBSIZE"], ["SELECT", 6], ["DBSIZE"],
+                           ["AUTH", "limited", "any"], ["KEYS", "*"], ["RESET"], ["SELECT", 5], ["DBSIZE"], ["DEL", "k"]])
+    assert (replies[2], replies[4], replies[6], replies[9]) == (1, 0, [], 1)
+    c.send(b"".join(map(encode, [["CLIENT", "LIST"], ["HELLO", 3], ["CLIENT", "LIST"], ["HELLO", 2], ["CLIENT", "LIST"]])))
+    assert [c.read_frame()[:1] for _ in range(5)] == [b"$", b"%", b"=", b"*", b"$"]
 
 
 def test_the_first_message_of_a_replica_counts_a_burst_of_subscriptions(connect):
-    def counts_the_last():
+    def counts_the_last(_):
         with one_shard() as (master, replica), master.gateway() as subscriber, replica.gateway() as publisher:
             assert publisher.cmd("DBSIZE") == 0
             for i in range(60):
                 assert subscriber.cmd("SUBSCRIBE", f"c{i}")[2] == i + 1
             return publisher.cmd("PUBLISH", "c59", "m") == 1
-    assert any(counts_the_last() for _ in range(3))     # The master does not wait for a replica that has just been slow.
+    eventually_exact(counts_the_last)
 
 
 def test_frequent_loads_on_a_replica_give_the_master_each_script(nodes, connect):

@@ -12,7 +12,9 @@
 #include <stdio.h>
 
 #include "cluster/contact.h"
+#include "common/log.h"
 #include "common/memory/alloc.h"
+#include "common/protocol.h"
 #include "server/base/options.h"
 #include "server/drivers/cluster/cluster.h"
 
@@ -199,6 +201,8 @@ static void arrive(struct gateway_classes *all, const char *node, enum message_p
     if (p || !deliver(all, node, path, a))
         enqueue(all, p ? p : block(all, node, path), a);
     if (all->queued_bytes > QUEUED_BYTES_MAX) {
+        log_notice("Disconnecting the gateway's subscribers, because over %d MB of messages wait for earlier ones",
+                   QUEUED_BYTES_MAX >> 20);
         gateway_disconnect_subscribers(all->node, true);
         barriers_release(all);
     } else if (!p && a->kind == ARRIVAL_MARK) {
@@ -216,11 +220,18 @@ void barriers_take_mark(struct gateway_classes *all, const char *node, struct by
     arrive(all, node, PATH_MIRROR, &(struct arrival){ .kind = ARRIVAL_MARK, .channel = BYTES(""), .text = values });
 }
 
+/* Other servers and Ouro 0.6.0 let their clients publish on the channel of barriers. */
+static bool is_barrier(const struct gateway_classes *all, const struct cluster_action *action)
+{
+    return cluster_barrier_receiver(action->publish.channel) &&
+           classes_view(all->node, cluster_message_sender(action)).protocol > PROTOCOL_0_6;
+}
+
 void barriers_take_message(struct gateway_classes *all, const struct cluster_action *action)
 {
     struct arrival a = { .channel = action->publish.channel, .text = action->publish.message };
     if (action->publish.sharded)
-        a.kind = cluster_barrier_receiver(a.channel) ? ARRIVAL_MARK : ARRIVAL_SHARD_MESSAGE;
+        a.kind = is_barrier(all, action) ? ARRIVAL_MARK : ARRIVAL_SHARD_MESSAGE;
     else
         a.kind = action->publish.is_late ? ARRIVAL_LATE_MESSAGE : ARRIVAL_MESSAGE;
     arrive(all, cluster_message_sender(action), PATH_BUS, &a);

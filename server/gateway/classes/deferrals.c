@@ -6,6 +6,7 @@
 #include "server/gateway/classes/inner.h"
 
 #include "server/clients/multi.h"
+#include "server/gateway/classes/reports.h"
 #include "server/gateway/inner.h"
 #include "server/request/dispatch.h"
 
@@ -51,12 +52,20 @@ bool gateway_awaits_counts(struct client *c, const struct command_entry *cmd)
     return true;
 }
 
+/* The request that has waited must not wait for the same node again, as for its subscribers or its scripts. */
+static void give_up(struct client *session)
+{
+    if (mirrored_node(session))
+        report_lagging(session, mirrored_node(session));
+    deferral_end(session);
+}
+
 void deferrals_tick(struct gateway_classes *all)
 {
     if (!list_empty(&all->awaiting_counts) &&
         classes_running_us(all) - all->recalled_at >= (usec_t)REPLICA_PATIENCE_MS * 1000) {
         LIST_EACH_SAFE(&all->deferring, at)
-            deferral_end(LIST_ITEM(at, struct class_state, in_deferring)->client);
+            give_up(LIST_ITEM(at, struct class_state, in_deferring)->client);
     }
     node_gateway(all->node)->watches_counts =
         !list_empty(&all->deferring) || classes_now(all->node) < all->counts_until;

@@ -110,8 +110,7 @@ bool gateway_answers_for_nodes_without_slots(const struct call *c)
     return gateway_asks_all_masters(c) && classes_owns(c->node, 0);
 }
 
-/* Returns the ID of the node whose subscriptions the session mirrors, or NULL. */
-static const char *mirrored_node(struct client *session)
+const char *mirrored_node(struct client *session)
 {
     const struct class_state *s = class_state(session);
     if (!s->is_shared)
@@ -205,11 +204,13 @@ static bool has_received(struct node *node, const struct receiving *r)
            !barriers_hold_messages(node_classes(node), r->sender);
 }
 
-/* The gateway may not know yet that this node has been promoted, and has had events before the changes arrived. */
+/* The gateway may not know yet that this node has been promoted, and has had events before the changes arrived. Nor
+ * does it know that a successor is about to need them. */
 static struct bytes confirmation(struct node *node)
 {
-    bool has_slots = classes_view(node, cluster_myid(classes_cluster(node))).slots > 0;
-    return has_slots ? BYTES(MIRROR_REPLY_OWNER) : BYTES("+OK\r\n");
+    if (!classes_view(node, cluster_myid(classes_cluster(node))).slots)
+        return BYTES(MIRROR_REPLY_OK);
+    return cluster_hands_over(classes_cluster(node)) ? BYTES(MIRROR_REPLY_YIELDING) : BYTES(MIRROR_REPLY_OWNER);
 }
 
 static void confirm(struct wait *w, bool writes_paused)

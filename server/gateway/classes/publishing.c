@@ -5,6 +5,7 @@
  * that coordinator. Messages on different paths could overtake each other, so before a client may use another path, the
  * gateways with subscribers confirm that they have received its earlier messages. Between requests, the client waits
  * for that. A transaction or script cannot wait, so its further messages go into an *outbox*, and its reply waits.
+ * The messages of requests that run without a session use the outbox too, but their replies do not wait.
  * A gateway that does not confirm in time gets barriers instead, with which it restores the order (barriers.c). */
 #include "server/gateway/classes/inner.h"
 
@@ -134,9 +135,7 @@ uint64_t gateway_publish(struct call *c, bool shard)
     const struct client *actor = dispatch_actor(node_dispatch(c->node));
     uint64_t origin = actor ? gateway_origin(actor) : 0;
     struct outbox *o = origin ? outbox_find(all, origin) : NULL;
-    const unsigned has_not_waited = CALL_IN_EXEC | CALL_SCRIPTED | CALL_ALL_SLOTS;
-    if (!o && origin && (c->flags & has_not_waited) && is_unconfirmed(all, origin, !shard) &&
-        pubsub_remote_receivers(pubsub, m.channel, shard))
+    if (!o && origin && is_unconfirmed(all, origin, !shard) && pubsub_remote_receivers(pubsub, m.channel, shard))
         o = outbox_new(all, origin);
     if (!o)
         return send_message(c->node, origin, &m);
