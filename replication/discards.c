@@ -19,7 +19,9 @@ struct repl_discards repl_discards(const struct repl *r)
     const struct repl_discards nothing = { REPL_DISCARDS_NOTHING, 0 };
     const struct repl_discards all = { REPL_DISCARDS_ALL, 0 };
     const struct master_report *report = &r->link.report;
-    if (r->env.keys == 0 || r->strong.on) /* In strong mode, the master has every write that was acknowledged. */
+    if (r->env.keys == 0)
+        return nothing;
+    if (r->strong.on && !r->strong.may_be_ahead) /* The master has every write that was acknowledged. */
         return nothing;
     if (!report->has_lineage && report->lineage.n == 0) { /* It is another server, and the guard has not asked it. */
         struct bytes id = bytes_of_str(r->link.full_id.hex);

@@ -68,6 +68,7 @@ void resume_note_time(struct repl *r)
     struct strong *s = &r->strong;
     if (s->term.exclusive ? !s->refusal : r->env.now < s->lease_until) {
         s->data_at = r->env.wall;
+        s->may_be_ahead = false;
     } else if (r->replica && !s->id && repl_link_up(r) && !s->link.stalled) {
         msec_t lag = repl_progress(r).lag_ms, age = r->env.now - r->link.last_io + lag;
         s->data_at = lag >= 0 ? r->env.wall - age : s->data_at;
@@ -80,7 +81,10 @@ void resume_heard_era(struct repl *r, uint64_t era)
 {
     struct strong *s = &r->strong;
     s->era = era;
-    if (!s->id || s->membership.number / FORCE_GAP >= era)
+    if (s->membership.number / FORCE_GAP >= era)
+        return;
+    s->may_be_ahead = true;
+    if (!s->id)
         return;
     strong_retire(r, "was given up when its shard resumed");
     if (!r->replica)

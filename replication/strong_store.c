@@ -214,6 +214,7 @@ static void restore(struct repl *r, const struct strong_file *f, const struct re
     s->resumed = f->resumed;
     s->data_at = e->started.strong_file.copied ? 0 : f->doubt ? f->data_at : e->started.written_at;
     const char *lost = why_lost(f, e);
+    s->may_be_ahead = lost && r->config.strong_resume_ms;
     int64_t doubt = lost ? doubt_at_start(r, f, e) : 0;
     if (e->started.strong_file.copied) { /* its members may have been dropped since, so they are told nothing */
         s->why_retired = "restarted with a copy of strong.conf, which may be out of date";

@@ -118,6 +118,19 @@ def test_a_host_that_does_not_boot_is_given_up_and_later_saves_its_writes(tmp_pa
         assert list(pathlib.Path(nodes[0].dir).glob("stray-keys-*.rdb"))
 
 
+def test_a_replica_that_boots_late_with_more_writes_keeps_them(tmp_path):
+    with shard(3) as nodes:
+        write(nodes)
+        power_failure(nodes, [10, 5, 15], tmp_path)
+        restart(*nodes[:2])
+        master = wait_resumed(nodes[:2])
+        assert master is nodes[0] and master.cmd("DBSIZE") == 10 + 1
+        restart(nodes[2])
+        wait_serving(*nodes, timeout=60)
+        assert sum(path.read_bytes().count(VALUE) for path in pathlib.Path(nodes[2].dir).glob("stray-keys-*.aof")) >= 15
+        assert not list(pathlib.Path(nodes[1].dir).glob("stray-keys-*"))
+
+
 def stop_in_order(nodes):
     """The master stops last, as the only member, and has one more write than the replicas."""
     write(nodes)
