@@ -13,6 +13,7 @@
 #include "server/gateway/program/instruction.h"
 #include "server/request/published.h"
 #include "server/request/route.h"
+#include "server/request/slot_locks.h"
 
 /* ---- watches ---- */
 
@@ -291,7 +292,9 @@ static struct gateway_plan plan_here(struct client *c, const struct gateway_requ
         plan.handler = gateway_program_handler(c, r->cmd, r->argc, r->argv, spans);
         if (plan.handler && has_forbidden_command(c))
             plan.handler = reject_forbidden;
-        if (plan.handler && (spans || command_is_exec(r->cmd))) /* A script on one shard waits for its slots. */
+        /* A script on one shard waits here for its slots, unless only other keys of them are locked. */
+        if (plan.handler &&
+            (spans || command_is_exec(r->cmd) || slot_locks_spare_keys(c->node, r->cmd, r->argc, r->argv)))
             plan.way = GATEWAY_LOCKING;
     }
     return plan;

@@ -135,6 +135,21 @@ static bool may_share(const struct slot_locks *l, unsigned slot, struct bytes ke
            !blocked_awaits_slot(node_blocked(l->node), slot);
 }
 
+bool slot_locks_spare_keys(struct node *node, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    const struct slot_locks *l = node_dispatch(node)->locks;
+    struct key_refs keys;
+    if (!l || !ks_locked_slots(node_keyspace(node)) || command_keys(cmd, argv, argc, &keys) < 0)
+        return false;
+    bool spares = keys.n > 0;
+    for (int i = 0; spares && i < keys.n; i++) {
+        struct bytes key = argv[keys.refs[i].index];
+        spares = ks_key_is_locked(node_keyspace(node), key) && may_share(l, key_slot(key), key);
+    }
+    key_refs_done(&keys);
+    return spares;
+}
+
 static void survey_key(struct survey *s, unsigned slot, struct bytes key, bool needs_whole_slot)
 {
     if (ks_slot_is_locked(node_keyspace(s->locks->node), slot))

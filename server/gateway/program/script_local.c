@@ -6,6 +6,7 @@
 #include "server/gateway/program/scheduler.h"
 #include "server/request/route.h"
 #include "server/request/scripting.h"
+#include "server/request/slot_locks.h"
 
 enum { JOURNAL_MAX = 32 << 20 }; /* half of what a script may record, so that its second run has room */
 
@@ -16,6 +17,7 @@ struct local_script {
     struct buf replies, slots;
     uint64_t hash;
     bool has_written, is_too_long;
+    bool shares_slot; /* A transaction has locked other keys of its declared slot. */
 };
 
 static bool has_only_declared_keys(const struct local_script *s, const struct instruction *in)
@@ -51,6 +53,8 @@ static bool runs_here(const struct local_script *s, struct client *inner, const 
     /* A script that has only read can still start again, and one without its journal would have to be stopped. */
     if ((s->has_written || !instruction_only_reads(in->cmd)) && !s->is_too_long && would_overtake(s, in))
         return false;
+    if (s->shares_slot && in->keys_n && has_only_declared_keys(s, in))
+        return true;
     for (int i = 0; i < in->keys_n; i++)
         served &= cluster_serves(node_served(inner->node), in->keys[i].slot);
     if (instruction_crosses_slots(in))
@@ -117,6 +121,7 @@ void scripts_run_locally(struct call *c, const struct instruction *in)
     struct programs *p = c->node->programs;
     struct local_script s = { .detour = { .call = on_call, .answered = on_answered }, .call = c, .in = in };
     s.replies = s.slots = BUF_INIT(BUF_UNLIMITED);
+    s.shares_slot = slot_locks_spare_keys(c->node, c->cmd, c->argc, c->argv);
     scripting_call_with(c, &s.detour);
     struct bytes source;
     if (s.detour.stop && scripts_find_source(c->node, in, &source))

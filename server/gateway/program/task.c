@@ -14,6 +14,7 @@
 #include "server/gateway/inner.h"
 #include "server/gateway/program/scheduler.h"
 #include "server/gateway/session.h"
+#include "server/keyspace/locks.h"
 #include "server/request/gates.h"
 #include "server/request/scripting.h"
 
@@ -320,6 +321,13 @@ void gateway_run_batch(struct call *c)
     }
 }
 
+/* The script has not waited for a slot of which only other keys are locked. */
+static bool may_meet_locked_key(struct node *node, const struct instruction *in, struct bytes source)
+{
+    return in->keys_n && ks_slot_is_locked(node_keyspace(node), in->keys[0].slot) &&
+           !scripts_locks_keys(node->programs, in, source);
+}
+
 static void handle_script(struct call *c, bool spans)
 {
     struct instruction in = instruction_of(c->arena, c->cmd, c->argc, c->argv);
@@ -328,7 +336,8 @@ static void handle_script(struct call *c, bool spans)
         c->client->flags &= ~(unsigned)CLIENT_ASKING;
     if (!scripts_find_source(c->node, &in, &source)) {
         c->cmd->row->handler(c); /* It replies with the error. */
-    } else if (spans || scripts_is_open(c->node->programs, &in, source, false)) {
+    } else if (spans || scripts_is_open(c->node->programs, &in, source, false) ||
+               may_meet_locked_key(c->node, &in, source)) {
         scripting_show(c);
         handle_as_program(c);
     } else {
