@@ -59,6 +59,17 @@ static const struct event *find_restart_after_crash(struct node *node, msec_t *r
     return NULL;
 }
 
+/* Returns the time of the last REPLICATION FORCE in this process, or 0. */
+static msec_t find_forced_takeover(struct node *node)
+{
+    const struct events *events = history_events(node_history(node));
+    const struct event *e;
+    for (uint64_t n = events->next; n && (e = events_at(events, n - 1)) && e->kind != EVENT_START; n--)
+        if (e->kind == EVENT_FAILOVER && strstr(e->text, "REPLICATION FORCE"))
+            return (msec_t)e->at_ms;
+    return 0;
+}
+
 static void note_doubt(struct doctor_facts *f, enum doctor_doubt doubt, msec_t at)
 {
     if (at <= f->gateway.doubt_at)
@@ -91,6 +102,8 @@ static void collect_doubt(struct node *node, struct doctor_facts *f)
     note_doubt(f, DOUBT_FAILOVER, tx_driver_lossy_promotion(node));
     if (tx_was_used(machine) && (resumed->absent[0] || !tx_syncs(machine)))
         note_doubt(f, DOUBT_RESUMPTION, resumed->at);
+    if (tx_was_used(machine) && node_options(node)->replication.strong)
+        note_doubt(f, DOUBT_RESUMPTION, find_forced_takeover(node));
     if (!node_options(node)->replication.strong && !f->gateway.doubt && f->now - f->started < RESTART_MS)
         collect_restart(node, f);
 }

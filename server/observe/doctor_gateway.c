@@ -43,7 +43,7 @@ static enum doctor_state doubtful(const struct doctor_facts *f, struct doctor_wo
         const char *event, *fix;
     } doubts[] = {
         [DOUBT_FAILOVER] = { "This node replaced its master without strong mode", "turn on strong mode, " },
-        [DOUBT_RESUMPTION] = { "The shard resumed without all of its writes", "" },
+        [DOUBT_RESUMPTION] = { "The shard resumed after a possible loss of writes", "" },
         [DOUBT_CRASH] = { "This node restarted after a crash without an append-only file", "set appendonly yes, " },
         [DOUBT_REBOOT] = { "This node restarted after a power failure", "set gateway-sync-transactions yes, " },
     };
