@@ -111,6 +111,7 @@ struct io_thread_stats {
 };
 struct io_thread_stats io_thread_stats(const struct io *);
 double io_thread_active_s(const struct io *, int thread); /* its CPU time; from 1 to `threads` - 1 */
+double io_threads_active_s(const struct io *);            /* that of all I/O threads, including those that have ended */
 /* A counter that grows by 1 per second when the node can serve no more requests. With one thread, it grows like the
  * loop's CPU time, which the caller passes. Otherwise see lending_utilization. */
 double io_capacity_used_s(struct io *, double loop_active_s);

@@ -96,6 +96,7 @@ static void free_lane(struct io *io, struct dock *d)
     io->stats.buffer_bytes -= d->lane->mapped;
     mem_unmap(d->visits, visits_bytes(d->lane));
     lane_free(d->lane);
+    io->ended_lanes_us += d->cpu_us;
     *d = (struct dock){ .earlier_cpu_us = d->earlier_cpu_us + d->cpu_us };
 }
 
@@ -417,6 +418,14 @@ double io_thread_active_s(const struct io *io, int thread)
 {
     const struct dock *d = &io->lanes->docks[thread - 1];
     return (double)(d->earlier_cpu_us + thread_cpu_us(d)) / 1e6;
+}
+
+double io_threads_active_s(const struct io *io)
+{
+    usec_t sum_us = io->ended_lanes_us;
+    for (unsigned i = 0; io->lanes && i < io->lanes->n_docks; i++)
+        sum_us += thread_cpu_us(&io->lanes->docks[i]);
+    return (double)sum_us / 1e6;
 }
 
 /* A review corrects its period afterward, which must not make a counter fall. */

@@ -228,6 +228,7 @@ struct io {
     struct secures *secures; /* secure.c; NULL: TLS was never used */
     usec_t spare_us;         /* see io_capacity_used_s: by how much the loop's CPU time exceeds that */
     double capacity_used_s;  /* its last result */
+    usec_t ended_lanes_us;   /* the CPU time of the lanes that have ended */
     char reason[160];
 };
 

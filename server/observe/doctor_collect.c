@@ -38,9 +38,7 @@ static void collect_io_threads(struct doctor_collector *l, struct doctor_facts *
     const struct io *io = node_io(l->node);
     const int n = io_thread_stats(io).threads - 1;
     const usec_t now = io_now_monotonic(io), elapsed = now - l->io_threads.at;
-    double active_s = 0;
-    for (int i = 1; i <= n; i++)
-        active_s += io_thread_active_s(io, i);
+    const double active_s = io_threads_active_s(io);
     f->io_threads_busy = n && elapsed ? (active_s - l->io_threads.active_s) * SECOND / (double)elapsed / n : 0;
     l->io_threads.active_s = active_s;
     l->io_threads.at = now;

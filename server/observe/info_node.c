@@ -338,11 +338,8 @@ static void info_io_threads(struct node *n, struct stat_out *out, double loop_ac
     GAUGE("io_threaded_clients", NUM, SUM, "ouro_*", "Clients that I/O threads serve now", now.clients);
     COUNTER("io_threaded_handovers", NUM, SUM, "ouro_*_total", "Times that a client moved to an I/O thread",
             io_stats(io)->lent - node_stats(n)->base_lent);
-    double active_s = 0;
-    for (int i = 1; i < now.threads; i++)
-        active_s += io_thread_active_s(io, i);
     COUNTER("io_threads_active_time", SEC, SUM, "ouro_io_threads_active_seconds_total",
-            "Time that the I/O threads were active, in total", active_s);
+            "Time that the I/O threads were active, in total", io_threads_active_s(io));
 }
 
 void info_cpu_wait(struct node *n, struct stat_out *out)

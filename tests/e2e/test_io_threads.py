@@ -492,9 +492,11 @@ def test_threads_start_and_end_at_run_time(start):
         assert c.cmd("CONFIG", "SET", "io-threads", 3) == b"OK"
         wait_lent(c)
         wait_until(lambda: sorted(lanes_of(server).values()) == ["io_thread_1", "io_thread_2"])
+        active = float(server.info("everything")["io_threads_active_time"])
         assert c.cmd("CONFIG", "SET", "io-threads", 1) == b"OK"
         wait_until(lambda: not lanes_of(server) and len(open_files(server.pid)) - sockets_of(server) <= files)
         assert info(c, "io_threads_active") == 0 and info(c, "io_threaded_reads_processed") > 0
+        assert float(server.info("everything")["io_threads_active_time"]) >= active > 0
 
 
 def test_the_totals_include_the_work_of_the_threads(start):
