@@ -208,6 +208,7 @@ def test_a_full_cache_serves_a_client_that_sends_a_whole_pipeline_before_it_read
 def test_a_full_cache_serves_a_large_value(start):
     with full_cache(start, False) as (_, port), connect(port) as c:
         large = b"x" * 10 * MB
+        pass_time(1.1)   # LRU counts seconds.
         assert c.cmd("SET", "large", large) == b"OK"
         c.send(encode(["GET", "large"]) + encode(["PING"]))
         assert c.read() == large and c.read() == b"PONG"
