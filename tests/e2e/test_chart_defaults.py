@@ -156,7 +156,8 @@ def test_an_asynchronous_release_is_asked_before_its_second_shard_and_keeps_its_
     release.write()
     chart.run("drain", FIXED, 1, 2, STRONG="")
     release.scale(1, 2)
-    assert QUESTION in chart.run("drain", FIXED, 2, 2, STRONG="", code=3)
+    question = chart.run("drain", FIXED, 2, 2, STRONG="", code=3)
+    assert QUESTION in question and "strong-resume-after 30" in question and "gateway-sync-transactions yes" in question
     assert "0.6.0" in chart.run("drain", FIXED, 2, 2, STRONG="no", STRONG_MAY_BE_INHERITED="true", code=3)
     chart.run("drain", FIXED, 2, 2, STRONG="no")
     release.scale(2, 2)
