@@ -55,6 +55,13 @@ void defaults_take(struct cluster *c, const struct frame *f)
     c->defaults.has_joined = true;
 }
 
+/* An empty master may have forgotten its old cluster without CLUSTER RESET, and may now be joining another one. */
+void defaults_note_new_node(struct cluster *c)
+{
+    if (!c->me->master && !c->me->n_slots)
+        c->defaults.has_joined = false;
+}
+
 void defaults_reset(struct cluster *c)
 {
     set_record(c, 0);

@@ -853,6 +853,7 @@ void claims_cron(struct cluster *);
 
 void defaults_command(struct cluster *, const struct cluster_command *);
 void defaults_take(struct cluster *, const struct frame *); /* from a verified link */
+void defaults_note_new_node(struct cluster *);
 void defaults_reset(struct cluster *);
 void defaults_write(const struct cluster *, struct buf *);                   /* a variable of nodes.conf */
 bool defaults_read(struct cluster *, struct bytes name, struct bytes value); /* false: the value is malformed */

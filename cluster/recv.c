@@ -55,6 +55,7 @@ static struct cluster_node *handshake_done(struct cluster *c, struct cluster_lin
     struct node_address address = address_in_frame(c, f, n->ip);
     if (address_is_new(n, address))
         address_init(n, address);
+    defaults_note_new_node(c);
     c->todo_state = true;
     save_durable(c); /* A node that has lost all its peers in a power failure would never rejoin. */
     trace(c, CLUSTER_TRACE_VERBOSE, "Handshake with node %.40s completed.", n->name);

@@ -348,6 +348,23 @@ def test_a_node_with_a_record_does_not_change_the_cluster_that_it_joins():
         assert master.cmd("SET", "a", 1) == b"OK"
 
 
+def test_a_node_that_left_without_a_reset_does_not_change_the_cluster_that_it_joins():
+    with started(3, ["--appendonly", "yes"]) as cluster:
+        old, stray, new = cluster.nodes
+        for master in old, new:
+            assert master.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+        assert old.cmd("CLUSTER", "DEFAULTS", "SET", "strong") == b"OK"
+        assert stray.cmd("CLUSTER", "MEET", "127.0.0.1", old.port, old.bus_port) == b"OK"
+        wait_until(lambda: stray.config("strong") == "yes", 30)
+        old_id, new_id = old.id(), new.id()
+        kill(old)
+        wait_until(lambda: stray.cmd("CLUSTER", "FORGET", old_id) == b"OK", 30)
+        assert stray.cmd("CLUSTER", "MEET", "127.0.0.1", new.port, new.bus_port) == b"OK"
+        wait_until(lambda: stray.cmd("CLUSTER", "REPLICATE", new_id) == b"OK", 30)
+        wait_until(lambda: defaults(stray)["record"] == "" and stray.in_sync(), 30)
+        assert defaults(new)["record"] == "" and modes([stray, new]) == {"no"}
+
+
 def test_a_cache_is_told_to_leave_the_mode_and_stays_out_of_it():
     with started(3, [*DURABLE, "--maxmemory", "100mb"]) as cluster:
         nodes = cluster.nodes
