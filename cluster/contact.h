@@ -15,6 +15,7 @@ msec_t cluster_awake_since(const struct cluster *);      /* when this process la
 /* Whether this master holds its clients' commands after a stall that was too short to count as a failure. */
 bool cluster_recovers_from_stall(const struct cluster *);
 bool cluster_node_has_exited(const struct cluster_node *); /* Its host has refused the latest connection. */
+void cluster_list_absent(const struct cluster *, struct buf *); /* the addresses of this shard's unreachable nodes */
 /* How many times this node has found that messages of PUBLISH did not reach it. It grows before a later message of the
  * same sender is delivered. */
 uint64_t cluster_message_gaps(const struct cluster *);

@@ -494,16 +494,19 @@ void strong_continue_alone(struct repl *r, uint64_t era)
     s->term.forced = true;
 }
 
-static void force(struct repl *r)
+static void force(struct repl *r, struct bytes absent)
 {
     const struct strong *s = &r->strong;
     uint64_t era = last_number(s) / FORCE_GAP;
     if (repl_strong_force_refusal(r, r->env.now))
         return;
+    bool founds_shard = repl_strong_state(r) == STRONG_FOUNDING;
     strong_continue_alone(r, (era > s->era ? era : s->era) + 1);
     repl_trace(r, REPL_WARNING, STRONG_SAYS "REPLICATION FORCE made this node the master and only member of its shard. "
                "Acknowledged writes that it does not have are lost.");
     repl_note(r, REPL_ABOUT_FAILOVER, "forced by REPLICATION FORCE");
+    if (!founds_shard)
+        resume_note_force(r, absent);
 }
 
 /* ---- steps ---- */
@@ -515,7 +518,7 @@ void strong_event(struct repl *r, const struct repl_event *e)
     case REPL_STRONG_DURABLE: store_durable(r, e->n, e->file_id); break;
     case REPL_STRONG_STOPPING: member_stopping(r); break;
     case REPL_STRONG_STOPPED: store_stopped(r, e->n); break;
-    case REPL_STRONG_FORCE: force(r); break;
+    case REPL_STRONG_FORCE: force(r, e->text); break;
     case REPL_STRONG_RESUME: resume_in_era(r, e->n, e->text); break;
     case REPL_STRONG_ERA: resume_heard_era(r, e->n); break;
     case REPL_STRONG_RESET:

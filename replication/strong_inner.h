@@ -316,6 +316,7 @@ struct bytes doubt_field(struct repl *);         /* the last field of a handshak
 bool doubt_awaits_members(const struct repl *);  /* This master is in doubt, and some member has not retired. */
 void doubt_end_after_commit(struct repl *);
 void resume_note_time(struct repl *);            /* keeps `data_at` current */
+void resume_note_force(struct repl *, struct bytes absent);
 void resume_heard_era(struct repl *, uint64_t era);
 void resume_in_era(struct repl *, uint64_t era, struct bytes absent);
 

@@ -43,7 +43,7 @@ static void report(struct repl *r, const char *cause, struct bytes absent)
 {
     struct strong *s = &r->strong;
     s->resumed = (struct strong_resumption){ .at = r->env.wall, .data_at = s->data_at };
-    (void)snprintf(s->resumed.absent, sizeof(s->resumed.absent), "%.*s", (int)absent.n, absent.p);
+    (void)snprintf(s->resumed.absent, sizeof(s->resumed.absent), "%.*s", (int)absent.n, absent.n ? absent.p : "");
     store_changed(r, false);
     long long age_s = (r->env.wall - s->data_at) / SECOND_MS;
     struct bytes age = s->data_at ? arena_printf(&r->arena, "%lld seconds old", age_s) : BYTES("of unknown age");
@@ -61,6 +61,13 @@ void doubt_end_after_commit(struct repl *r)
         return;
     s->doubt = 0;
     report(r, "all members have rebooted and this one has the most data", BYTES(""));
+}
+
+/* In a shard that resumes without an operator, a tool may have sent the command, whose output nobody reads. */
+void resume_note_force(struct repl *r, struct bytes absent)
+{
+    if (r->config.strong_resume_ms)
+        report(r, "this node was forced to continue", absent);
 }
 
 void resume_note_time(struct repl *r)

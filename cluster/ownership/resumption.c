@@ -9,6 +9,7 @@
  * shard's master it erases the era (docs/upgrade.md). */
 #include "cluster/ownership/resumption.h"
 
+#include "cluster/contact.h"
 #include "cluster/machine.h"
 #include "common/restart.h"
 
@@ -92,16 +93,22 @@ static struct siblings survey(const struct cluster *c)
     return s;
 }
 
-static struct bytes list_absent(struct cluster *c)
+void cluster_list_absent(const struct cluster *c, struct buf *list)
 {
-    struct bytes list = BYTES("");
     for (size_t i = 0; i < c->n_nodes; i++) {
         const struct cluster_node *n = c->nodes[i];
         if (is_sibling(c, n) && !is_reachable(c, n))
-            list = arena_printf(&c->out->arena, "%s%s%s:%d", list.p, list.n ? ", " : "", address_host(n),
-                                n->port ? n->port : n->tls_port);
+            (void)buf_printf(list, "%s%s:%d", list->n ? ", " : "", address_host(n), n->port ? n->port : n->tls_port);
     }
-    return list;
+}
+
+static struct bytes list_absent(struct cluster *c)
+{
+    struct buf list = BUF_INIT(BUF_UNLIMITED);
+    cluster_list_absent(c, &list);
+    struct bytes kept = arena_printf(&c->out->arena, "%s", buf_cstr(&list));
+    buf_done(&list);
+    return kept;
 }
 
 /* ---- the wait ---- */

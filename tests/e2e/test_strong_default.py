@@ -16,7 +16,7 @@ from gateway_harness import GatewayCluster
 from harness import ROOT, Closed, Error, pass_time, wait_until
 from slots_tool import TOOL, slots
 from strong_harness import accepts_write, force, kill, wait_serving
-from test_doctor import findings, hurry
+from test_doctor import findings, found, hurry
 
 pytestmark = pytest.mark.ouro_only
 
@@ -258,6 +258,27 @@ def test_a_master_whose_replicas_were_both_replaced_continues_by_ensure_or_the_p
         assert ("continue with the only remaining copy" in ensure(cluster.nodes)) == (not args)
         assert wait_shard(cluster.nodes)[0].cmd("GET", "a") == b"1"
         wait_until(lambda: accepts_write(master, "b") and status(master).startswith("CLUSTER OK"), 60, 0.3)
+        assert (master.info("replication")["strong_resumed_time"] != "0") == (not args)
+        if not args:
+            assert "writes may be lost" in str(master.cmd("HISTORY", "EVENTS"))
+            assert re.search(r"without .*last surviving write is from \d{4}-", found(hurry(master), "strong-resumed")["say"])
+
+
+def test_status_prints_one_command_for_a_master_that_has_lost_both_replicas():
+    with started(3) as cluster:
+        ensure(cluster.nodes)
+        master, *replicas = wait_shard(cluster.nodes)
+        wait_until(lambda: master.info("replication")["strong_witnesses"] == "3/3" and accepts_write(master, "a"), 60)
+        for node in replicas:
+            node.send_signal(signal.SIGSTOP)
+        for node in replicas:
+            kill(node)
+        said = wait_until(lambda: "has stopped in strong mode" in (text := status(master)) and text, 60, 0.3)
+        command, = set(re.findall(r"run: (.*)", said))
+        assert command == f"ouro-slots replace {master.address} --takeover"
+        slots(*command.split()[1:])
+        wait_until(lambda: accepts_write(master, "b"), 60)
+        assert master.cmd("GET", "a") == b"1"
 
 
 def test_ensure_does_not_force_a_master_while_a_member_is_only_silent():
@@ -322,6 +343,7 @@ def test_a_shard_without_a_replica_can_be_added():
         restart(single)
         wait_shard([single])
         assert single.me()["slots"] and single.cmd("DBSIZE") + wait_shard(nodes)[0].cmd("DBSIZE") == 2
+        assert single.info("replication")["strong_resumed_time"] == "0"
 
 
 def test_with_an_explicit_strong_yes_a_shard_without_a_replica_needs_the_printed_command():

@@ -95,7 +95,7 @@ def test_after_a_power_failure_the_best_disk_resumes_and_reports_it(kept, tmp_pa
         restart(*nodes[:2])
         wait_until(nodes[kept.index(10)].is_master, 60, 0.1)
         advice = f"the shard waits for {nodes[2].address}, .* strong-resume-after ends this wait in .* REPLICATION FORCE"
-        wait_until(lambda: re.search(advice, status(nodes[1])), 60, 0.5)
+        assert "--takeover" not in wait_until(lambda: re.search(advice, text := status(nodes[1])) and text, 60, 0.5)
         restart(nodes[2])
         master = wait_resumed(nodes)
         assert master is nodes[2] and master.cmd("DBSIZE") == 15 + 1

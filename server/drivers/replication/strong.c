@@ -3,7 +3,7 @@
 
 #include <errno.h>
 
-#include "cluster/cluster.h"
+#include "cluster/contact.h"
 #include "common/memory/alloc.h"
 #include "common/log.h"
 #include "server/base/config.h"
@@ -408,9 +408,14 @@ const char *strong_driver_force(struct strong_driver *s)
 {
     struct replication *r = replication_of(s);
     const char *refusal = repl_strong_force_refusal(r->machine, replication_now(r));
-    if (!refusal)
-        replication_tell(r, &(struct repl_event){ .kind = REPL_STRONG_FORCE });
-    return refusal;
+    if (refusal)
+        return refusal;
+    struct buf absent = BUF_INIT(BUF_UNLIMITED);
+    if (node_cluster(s->node))
+        cluster_list_absent(node_published(s->node)->cluster, &absent);
+    replication_tell(r, &(struct repl_event){ .kind = REPL_STRONG_FORCE, .text = bytes_of_str(buf_cstr(&absent)) });
+    buf_done(&absent);
+    return NULL;
 }
 
 int strong_driver_start(struct strong_driver *s)

@@ -13,7 +13,7 @@ static bool is_in_state(const struct member *m, const char *state)
 }
 
 struct survey {
-    int strong;                   /* reachable nodes in strong mode */
+    int reachable, strong;        /* The second counts the reachable nodes in strong mode. */
     bool may_continue;            /* One of them is loading, or is a member that may still get to serve. */
     const struct member *missing; /* an unreachable node, preferably the master */
     const struct member *member;  /* a reachable replica that is still a full member */
@@ -44,6 +44,7 @@ static struct survey survey_shard(struct member *master)
     EACH_MEMBER(master->fleet, m) {
         if (member_shard(m) != master || !m->reachable)
             continue;
+        s.reachable++;
         s.strong += is_strong(m);
         s.may_continue |= may_continue(m, s.missing || !s.member); /* A missing member may have been forgotten. */
         double left = info_find(m->info, "strong_resumes_in_ms") ? info_number(m->info, "strong_resumes_in_ms") : -1;
@@ -189,7 +190,7 @@ static void append_choice(struct buf *b, struct member *master)
 }
 
 /* Returns true if the advice can lose writes. */
-static bool advise(struct buf *b, struct member *master, const char *general)
+static bool advise(struct buf *b, struct member *master)
 {
     char reason[STOP_REASON_SIZE] = "";
     struct survey s = survey_shard(master);
@@ -218,9 +219,11 @@ static bool advise(struct buf *b, struct member *master, const char *general)
     }
     if (!s.strong || s.may_continue)
         return false;
+    if (s.missing && s.reachable == 1 && !master->fleet->group && !fleet_has_majority(master->fleet))
+        return false; /* The verdict advises `replace --takeover`, which also forces the only survivor. */
     if (s.missing)
-        (void)buf_printf(b, "%s. In strong mode, the shard waits for %s, which may have later writes. ",
-                         master->reachable ? "restart or reconnect the missing node" : general, s.missing->address);
+        (void)buf_printf(b, "restart or reconnect the missing node. In strong mode, the shard waits for %s, which may "
+                            "have later writes. ", s.missing->address);
     else
         (void)buf_append_str(b, "no node of the shard can prove that it has every write. ");
     if (s.resumes_in_ms >= 0)
@@ -234,7 +237,7 @@ static bool advise(struct buf *b, struct member *master, const char *general)
 bool status_advise_force(struct status_note *note, struct member *node)
 {
     struct buf b = BUF_INIT(BUF_UNLIMITED);
-    bool may_lose = member_shard(node) && advise(&b, member_shard(node), note->fix);
+    bool may_lose = member_shard(node) && advise(&b, member_shard(node));
     if (b.n)
         (void)snprintf(note->fix, sizeof(note->fix), "%s", buf_cstr(&b));
     printable(note->fix);

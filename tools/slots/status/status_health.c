@@ -178,8 +178,8 @@ static void ask_refusal(struct member *m, char *ret, size_t size)
     reply_free(r);
 }
 
-/* Returns true if it advises REPLICATION FORCE. */
-static bool note_reason(struct status *s, const struct health_reason *r)
+/* Returns true if it advises REPLICATION FORCE, and then marks the row of that shard's master in `is_forced`. */
+static bool note_reason(struct status *s, const struct health_reason *r, bool *is_forced)
 {
     if (health_symptom_find(r->id) & (SYMPTOM_FINDING | SYMPTOM_OPEN_SLOT))
         return false; /* These are listed one by one. */
@@ -196,7 +196,14 @@ static bool note_reason(struct status *s, const struct health_reason *r)
     (void)snprintf(n->id, sizeof(n->id), "%s", r->state == HEALTH_DOWN && !s->fleet->group ? "cluster-down" : r->id);
     (void)snprintf(n->fix, sizeof(n->fix), "%s", r->fix);
     printable(n->fix);
-    return r->state == HEALTH_DOWN && m && status_advise_force(n, m);
+    int shard = m ? row_of(s, member_shard(m)) : -1;
+    if (shard < 0)
+        return false;
+    if (r->state == HEALTH_DOWN)
+        return is_forced[shard] = status_advise_force(n, m);
+    if (is_forced[shard] && strstr(n->fix, " --takeover")) /* A stop gets only one command. */
+        (void)snprintf(n->fix, sizeof(n->fix), "see the advice for the shard's master above");
+    return false;
 }
 
 static void note_places(struct status *s, const struct health_verdict *v)
@@ -228,9 +235,9 @@ void status_judge(struct status *s)
     s->unavailable_slots = (int)v.unavailable_slots;
     s->read_only_slots = (int)v.read_only_slots;
     s->needs_handover = v.handover >= 0;
-    bool needs_repair = v.needs_repair;
+    bool needs_repair = v.needs_repair, is_forced[FLEET_MAX] = { false };
     for (int i = 0; i < v.reasons_n; i++)
-        needs_repair |= note_reason(s, &v.reasons[i]);
+        needs_repair |= note_reason(s, &v.reasons[i], is_forced);
     if (needs_repair && v.has_data) {
         struct status_note *n = status_note(s, "note", NULL, "Before any repair, you can save the surviving shards.");
         (void)snprintf(n->fix, sizeof(n->fix), "ouro-slots backup %s survivors --allow-partial",
