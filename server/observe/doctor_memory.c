@@ -117,7 +117,7 @@ static enum doctor_state nearly_full_beside_cache(const struct doctor_facts *f, 
                         fmin(fmax(100 * kept / most, 0), 100), doctor_size(most).s);
 }
 
-static enum doctor_state nearly_full(const struct doctor_facts *f, struct doctor_words *w)
+static enum doctor_state nearly_full_of_data(const struct doctor_facts *f, struct doctor_words *w)
 {
     double most = (double)f->options->keyspace.maxmemory, used = (double)f->counted;
     if (most <= 0 || (f->replica && f->options->replication.replica_ignore_maxmemory))
@@ -138,6 +138,20 @@ static enum doctor_state nearly_full(const struct doctor_facts *f, struct doctor
                         rejects ? "Writes are rejected because the data has reached maxmemory, %s (%s)."
                                 : "Writes will be rejected once the data reaches maxmemory, %s (%s).",
                         doctor_size(most).s, outlook);
+}
+
+/* The backlog grows to its size whatever the data is, so deleting or evicting keys would not help for long. */
+static enum doctor_state nearly_full(const struct doctor_facts *f, struct doctor_words *w)
+{
+    double most = (double)f->options->keyspace.maxmemory, backlog = (double)f->options->replication.repl_backlog_size;
+    enum doctor_state state = nearly_full_of_data(f, w);
+    if (state != DOCTOR_FOUND || !f->replicas || backlog <= most / 2)
+        return state;
+    doctor_fix(w, "CONFIG SET repl-backlog-size %s", doctor_limit(most / 8).s);
+    return doctor_found(w,
+                        "Writes are rejected at maxmemory, %s, which includes the replication backlog of up to %s and "
+                        "leaves too little for the data.",
+                        doctor_size(most).s, doctor_size(backlog).s);
 }
 
 static enum doctor_state volatile_empty(const struct doctor_facts *f, struct doctor_words *w)

@@ -8,6 +8,7 @@ import releases
 from gateway_harness import gateway_cluster
 from harness import Error, encode, wait_until
 from migration_harness import ended
+from replication_harness import FAST, linked, of_master
 from secret_harness import PASSWORD, secret_cluster
 from slots_tool import slots
 from test_doctor import findings, found, hurry
@@ -182,3 +183,17 @@ def test_a_node_that_is_rolled_back_rejects_writes_and_loses_nothing():
         with node.raw() as c:
             assert write(c, CACHE, "later", 100, size=100000) > 0
             assert size(c, 1) == 100
+
+
+@pytest.mark.parametrize("args", [["--cache-databases", CACHE], ["--maxmemory-policy", "allkeys-lru"]])
+def test_doctor_names_a_backlog_that_has_displaced_the_cache(start, args):
+    s = hurry(limited(start([*FAST, "--repl-backlog-size", "64mb", *args]), 4))
+    linked(start(of_master(s.port)))
+    with s.raw() as c:
+        def advice():
+            finding = write(c, CACHE, "page", 50, size=10000) and findings(s).get("nearly-full")
+            return finding and finding["do"] and finding
+        finding = wait_until(advice, 60, what="the backlog has filled the memory")
+        assert "replication backlog of up to 64.0 MB" in finding["say"]
+        assert c.cmd(*finding["do"].split()) == b"OK"
+        wait_until(lambda: write(c, CACHE, "page", 50, size=10000) == 0, 60, what="writes are accepted again")
