@@ -7,6 +7,7 @@
 
 #include "common/memory/alloc.h"
 #include "ensure.h"
+#include "tools/slots/settings/directives.h"
 #include "tools/slots/settings/omissions.h"
 
 static bool claim_other_slots(struct member *m)
@@ -115,7 +116,7 @@ void conversion_suggest_strong(struct fleet *f)
     connection_append_options(&options, &f->o->server);
     progress_step("Strong mode stays off, because this is a converted server. To make sure that a failover loses no "
                   "acknowledged write, at the cost of a round trip for each, run: ouro-slots config %s set "
-                  "%sstrong-resume-after 30%s && ouro-slots config %s set strong yes%s",
+                  "%s" DIRECTIVES_BESIDE_STRONG "%s && ouro-slots config %s set strong yes%s",
                   m->address, info_is(m->info, "aof_enabled", "1") ? "" : "appendonly yes ", buf_cstr(&options),
                   m->address, buf_cstr(&options));
     buf_done(&options);

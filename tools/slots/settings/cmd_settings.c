@@ -392,6 +392,21 @@ static int set_secret(const struct options *o)
     return code;
 }
 
+/* `strong yes` alone lacks the other defaults of a new cluster, also if the cluster had them before a `strong no`. */
+static void suggest_resuming(const struct survey *s)
+{
+    struct fleet *f = s->fleet;
+    for (int i = 0; i < s->n; i++)
+        if (s->known[i] && !bytes_is(settings_value(&s->of[i], "strong-resume-after"), "never"))
+            return;
+    struct buf options = BUF_INIT(BUF_UNLIMITED);
+    connection_append_options(&options, &f->o->server);
+    progress_step("With only 'strong yes', a shard stays stopped after a power failure of all its hosts. To make it "
+                  "resume, and to keep transactions across shards atomic as in a new cluster, run: ouro-slots config "
+                  "%s set " DIRECTIVES_BESIDE_STRONG "%s", f->members[0]->address, buf_cstr(&options));
+    buf_done(&options);
+}
+
 static int change_each_node(const struct survey *s, const struct sharing *sharing)
 {
     struct fleet *f = s->fleet;
@@ -411,6 +426,8 @@ static int change_each_node(const struct survey *s, const struct sharing *sharin
         progress_warn("if the Sentinels use this password, also change their auth-pass with SENTINEL SET");
     if (ok && change_value(s, "cluster-voter").p)
         await_voters(f);
+    if (ok && !f->group && f->o->action == ACTION_SET && bytes_is(change_value(s, "strong"), "yes"))
+        suggest_resuming(s);
     return progress_finish(fleet_error(f), "Done on %d node%s.", PLURAL(nodes));
 }
 

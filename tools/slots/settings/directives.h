@@ -3,6 +3,9 @@
 
 #include "common/bytes.h"
 
+/* What a cluster that is strong by default has besides `strong yes`, as arguments of `config set`. */
+#define DIRECTIVES_BESIDE_STRONG "strong-resume-after 30 gateway-sync-transactions yes"
+
 enum directive_trait {
     DIRECTIVE_SHARED,    /* It affects the data or the clients, so new nodes get the cluster's value. */
     DIRECTIVE_GUARANTEE, /* It decides whether data is kept, so masters that differ degrade the cluster. */
