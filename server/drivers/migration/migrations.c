@@ -526,6 +526,7 @@ void slot_jobs_loaded(struct node *node, const char *imports)
 
 static void request_import(struct call *c)
 {
+    moves_prepare_import(c->node);
     struct slot_jobs *j = slot_jobs_of(c->node);
     uint8_t with_keys[SLOT_MAP_BYTES] = { 0 };
     for (unsigned slot = cluster_next_move(j->machine, 0); slot < CLUSTER_SLOTS;

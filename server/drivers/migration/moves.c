@@ -2,15 +2,19 @@
 #include "server/drivers/migration/moves.h"
 
 #include "cluster/save_times.h"
+#include "common/log.h"
 #include "common/num.h"
 #include "replication/strong.h"
+#include "server/base/config.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/wait.h"
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/replication/replication.h"
+#include "server/drivers/replication/strong.h"
 #include "server/drivers/migration/migrations_inner.h"
 #include "server/drivers/migration/slot_classic.h"
+#include "server/keyspace/keyspace.h"
 #include "server/request/propagate.h"
 
 static const struct cluster *machine_of(struct node *node)
@@ -87,6 +91,23 @@ bool moves_replicated(struct node *node, int64_t offset)
     if (is_strong(node))
         return repl_strong_committed(replication_machine(node_replication(node)), offset);
     return replication_acked(node_replication(node), offset, false) >= replicas_needed(node);
+}
+
+void moves_prepare_import(struct node *node)
+{
+    if (repl_strong_state(replication_machine(node_replication(node))) != STRONG_FOUNDING)
+        return;
+    const struct cluster *machine = machine_of(node);
+    const struct config *config = node_config(node);
+    struct cluster_node_view me;
+    cluster_view(machine, cluster_myself(machine), &me);
+    if (me.slots || me.voter == CLUSTER_VOTER_ONLY || ks_keys(node_keyspace(node)) ||
+        cluster_replica(machine, cluster_myself(machine), 0) ||
+        config_is_explicit(config, config_find(config, BYTES("strong"))))
+        return;
+    if (!strong_driver_force(node_strong(node)))
+        log_warning("Strong mode: this empty master has started its shard without a replica, so that it can import "
+                    "slots. Its keys have a single copy until a replica joins.");
 }
 
 /* ---- sending changes to the replicas ---- */
@@ -278,6 +299,8 @@ void moves_setslot(struct call *c, struct cluster_command *cmd, msec_t timeout_m
     effect_none(c);
     if (changes && slot_finish_rejects(slot_jobs_of(c->node), cmd))
         return reply_error(c, "TRYAGAIN This node is finishing the migration of the slot");
+    if (changes && cmd->kind == CLUSTER_SETSLOT_IMPORTING)
+        moves_prepare_import(c->node);
     if (changes && call_may_block(c) && moves_must_wait(c->node) && !replicas_agree(c, cmd, timeout_ms))
         return;
     struct setslot_wait *k = wait_of(c->client, &for_replicas);

@@ -30,6 +30,10 @@ void moves_revoke(struct slot_moves *, unsigned slot); /* the next turn sends it
  * NOREPLICAS after timeout_ms; 0 means no limit, and MOVES_DEFAULT_TIMEOUT allows for slow disks. */
 void moves_setslot(struct call *, struct cluster_command *, msec_t timeout_ms);
 
+/* In strong mode, a new master commits nothing until its first replica has joined, so it could not finish an import.
+ * Unless the operator has chosen that mode, an empty master without replicas therefore starts its shard alone. */
+void moves_prepare_import(struct node *);
+
 /* The replicas of this master that could replace it: they are not marked as failed and have reported data. */
 int moves_successors(const struct cluster *, const struct cluster_node *master);
 bool moves_must_wait(struct node *);                  /* a step must wait for the replicas of this node */
