@@ -217,6 +217,15 @@ static bool promote(struct member *master, struct member *chosen)
     return fleet_wait(f, casualties_patience(f), has_taken_over, master);
 }
 
+/* Seats are also the witnesses, so without their majority, no shard can ask for a proof. */
+static int proof_s(struct fleet *f)
+{
+    EACH_MEMBER(f, m)
+        if (m->has_seat && !fleet_has_majority(f))
+            return 1;
+    return PROOF_S;
+}
+
 bool takeover_run(struct fleet *f)
 {
     if (!f->o->takeover)
@@ -229,7 +238,7 @@ bool takeover_run(struct fleet *f)
         if (chosen && !chosen->takeover_of[0] && !m->reachable && !promote(m, chosen))
             return false;
     }
-    if (!deserted && !fleet_wait_at_most(f, PROOF_S, shards_have_masters, NULL))
+    if (!deserted && !fleet_wait_at_most(f, proof_s(f), shards_have_masters, NULL))
         return false;
     EACH_MEMBER(f, m) {
         struct member *chosen = takeover_candidate(m);
