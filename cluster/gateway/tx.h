@@ -91,7 +91,8 @@ void tx_reset(struct tx_machine *); /* The node has left its cluster: records th
 void tx_save(const struct tx_machine *, struct buf *ret_records);
 bool tx_was_used(const struct tx_machine *); /* The shard has taken part in a transaction, at any time. */
 bool tx_is_locked(const struct tx_machine *, unsigned slot);
-/* For a key in a locked slot. If tx_syncs, the keys that no holder has named are free for other requests. */
+/* For a key in a locked slot. If tx_syncs, the keys that no holder has named, and those of an idle slot (enum tx_idle),
+ * are free for other requests. */
 bool tx_key_is_locked(const struct tx_machine *, unsigned slot, struct bytes key);
 bool tx_step_has_lock(const struct tx_machine *, unsigned slot); /* false outside of the hook `step` */
 

@@ -172,9 +172,21 @@ static bool begin_calling(struct tx *tx, bool last)
     return true;
 }
 
+void tx_use(struct tx *tx, unsigned slot)
+{
+    tx->idle &= ~tx_idle_bits(slot, tx->coordinator_slot);
+}
+
+bool tx_is_at_home(const struct tx *tx)
+{
+    return tx->stays_home && (tx->idle & TX_IDLE_SLOT_0);
+}
+
 void tx_lock(struct tx *tx, const uint16_t *slots, size_t slots_n)
 {
     tx->locks_all |= !slots;
+    if (!slots)
+        tx->idle = 0;
     if (!begin_calling(tx, false))
         return;
     ASSERT(list_empty(&tx->calls));
@@ -284,7 +296,7 @@ static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer 
         tx_send(m, to,
                 &(struct tx_message){ TX_LOCK, tx->item.id, .tag = call->tag, .slot = tx->coordinator_slot,
                                       .flags = flags, .rank = tx->rank, .slots = call->slots, .keys = keys,
-                                      .blocks_migration = blocks_migration(tx),
+                                      .blocks_migration = blocks_migration(tx), .idle = tx->idle,
                                       .data = buf_bytes(tx->probes || tx_has_begun(tx) ? &held : &tx->check) });
         buf_done(&held);
         tx_ranges_done(&keys);
@@ -293,7 +305,7 @@ static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer 
     const struct tx_shard *s = &tx->shards[call->shard];
     const struct tx_message step = { TX_STEP, tx->item.id, .tag = call->tag, .anchor = s->anchor, .count = s->steps,
                                      .flags = tx->flags & TX_UNSYNCED, .locks = s->slots.n, .last = s->last,
-                                     .data = buf_bytes(&s->data) };
+                                     .idle = tx->idle, .data = buf_bytes(&s->data) };
     (tx_needs_syncs(tx) ? tx_send_synced : tx_send)(m, to, &step);
 }
 

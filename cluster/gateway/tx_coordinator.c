@@ -82,6 +82,10 @@ static struct tx *create_from(struct tx_machine *m, const struct tx_request *q)
         tx_slots_add(&tx->declared, (struct tx_slots){ &(uint16_t){ 0 }, 1 });
     (void)buf_append(&tx->program, q->program);
     (void)buf_append(&tx->check, q->check);
+    if ((q->flags & (TX_SCRIPT | TX_ALL_SLOTS)) == TX_SCRIPT && tx_syncs(m))
+        tx->idle = TX_IDLE_SLOT_0 | TX_IDLE_COORDINATOR_SLOT;
+    for (size_t i = q->is_first_idle; tx->idle && i < q->slots_n; i++)
+        tx_use(tx, q->slots[i]);
     return tx;
 }
 

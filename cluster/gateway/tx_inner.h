@@ -62,6 +62,8 @@ struct tx_entry {
     msec_t stalls_at;      /* unless the coordinator reports progress */
     bool blocks_migration; /* since the last ASK */
     bool is_provisional;   /* Each of its LOCKs had TX_UNSYNCED. */
+    unsigned idle;         /* enum tx_idle; only among its slots */
+    msec_t turn_since;     /* when a step first waited for the woken clients of an idle slot, or 0 */
     unsigned foreign_asks; /* consecutive ASKs for which the coordinator was TX_FOREIGN */
 };
 
@@ -130,6 +132,7 @@ struct tx {
     bool locks_all;          /* This run has asked for all slots. */
     bool has_escaped;        /* This run has called tx_lock. */
     bool stays_home;         /* This script has used no other shard, except for a provisional lock of slot 0. */
+    unsigned idle;           /* enum tx_idle */
     unsigned flags, coordinator_slot, restarts;
     struct tx_slots declared;
     struct tx_ranges keys;    /* in those slots; see tx_request */
@@ -205,6 +208,12 @@ static inline bool tx_outranks(struct tx_rank a, struct tx_rank b)
 static inline bool tx_same_peer(const struct tx_peer *a, const struct tx_peer *b)
 {
     return memcmp(a, b, sizeof(*a)) == 0;
+}
+
+/* Returns the members of enum tx_idle that stand for this slot. */
+static inline unsigned tx_idle_bits(unsigned slot, unsigned coordinator_slot)
+{
+    return (slot == 0 ? TX_IDLE_SLOT_0 : 0) | (slot == coordinator_slot ? TX_IDLE_COORDINATOR_SLOT : 0);
 }
 
 static inline bool tx_has_begun(const struct tx *tx)

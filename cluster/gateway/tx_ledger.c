@@ -37,7 +37,8 @@ bool tx_key_is_locked(const struct tx_machine *m, unsigned slot, struct bytes ke
         return true;
     struct tx_range only = { tx_key(slot, key), tx_key(slot, key) };
     for (const struct tx_hold *h = tx_holds(m, slot); h; h = h->next)
-        if (tx_keys_conflict(&h->entry->keys, &(struct tx_ranges){ &only, 1, 1 }, slot))
+        if (!(h->entry->idle & tx_idle_bits(slot, h->entry->coordinator_slot)) &&
+            tx_keys_conflict(&h->entry->keys, &(struct tx_ranges){ &only, 1, 1 }, slot))
             return true;
     return false;
 }

@@ -16,8 +16,8 @@ enum tx_kind {
     TX_RECORD_SHARD, /* anchor, slots, last. The data of BEGIN is one of these per shard, and then the program. */
     TX_RECORD_ENDED, /* ended; also a message to the new owner of a slot */
     /* from the coordinator */
-    TX_LOCK = 16, /* tag, slot, flags, rank, slots, keys, data (check, or held slots once it has started) */
-    TX_STEP,      /* tag, anchor, count, locks, flags, data (request), last */
+    TX_LOCK = 16, /* tag, slot, flags, rank, slots, keys, idle, data (check, or held slots once it has started) */
+    TX_STEP,      /* tag, anchor, count, locks, flags, idle, data (request), last */
     TX_RELEASE,   /* ended, flags */
     /* answers, which repeat the tag */
     TX_GRANTED, /* anchor */
@@ -42,6 +42,10 @@ enum {
     TX_PROBE = 1 << 7,
 };
 
+/* A script may hold these slots only because the protocol needs them. Such a slot is idle until a step uses its keys:
+ * it excludes other transactions, but no other request. Version 0.6.0 sends 0 and ignores the field. */
+enum tx_idle { TX_IDLE_SLOT_0 = 1 << 0, TX_IDLE_COORDINATOR_SLOT = 1 << 1 };
+
 struct tx_id {
     uint64_t term, number;
 };
@@ -59,7 +63,11 @@ struct tx_message {
     struct tx_id id;
     uint64_t tag, slot;
     uint64_t anchor; /* The first slot that a participant has granted. It is the address of that shard. */
-    uint64_t count, time, flags;
+    uint64_t count, flags;
+    union {
+        uint64_t time;
+        uint64_t idle; /* of LOCK and STEP: enum tx_idle */
+    };
     union {
         uint64_t last;
         uint64_t blocks_migration; /* of ASK and LOCK: A key-by-key migration waits for this transaction. */

@@ -102,6 +102,7 @@ void tx_participant_lock(struct tx_machine *m, const struct tx_peer *from, const
     *w = (struct waiter){ .from = *from, .expires_at = m->now + TX_WAITER_MS, .stalled_slot = -1 };
     w->lock = (struct tx_message){ TX_LOCK, lock->id, .tag = lock->tag, .slot = lock->slot, .rank = lock->rank };
     w->lock.flags = lock->flags;
+    w->lock.idle = lock->idle;
     w->lock.blocks_migration = lock->blocks_migration;
     w->lock.data = bytes_of(memcpy(w->check, lock->data.p, lock->data.n), lock->data.n);
     tx_slots_add(&w->lock.slots, lock->slots);
@@ -270,6 +271,8 @@ static struct tx_entry *record_lock(struct tx_machine *m, const struct tx_messag
                                        .flags = shares ? TX_SHARED : 0 });
     struct tx_entry *e = tx_index_find(&m->entries, lock->id);
     tx_ranges_add(&e->keys, &lock->keys);
+    for (size_t i = 0; lock->idle && i < lock->slots.n; i++)
+        e->idle |= (unsigned)lock->idle & tx_idle_bits(lock->slots.v[i], e->coordinator_slot);
     e->rank = lock->rank;
     if (e->rank.level == TX_LEVEL_OPEN) /* A late script loses that level when it is recovered. */
         e->rank.level = TX_LEVEL_STARTED;
@@ -440,11 +443,26 @@ bool tx_participant_seize(struct tx_machine *m, const struct tx_message *lock)
 
 /* ---- steps ---- */
 
-static void run_step(struct tx_machine *m, const struct tx_entry *e, const struct tx_message *step, uint64_t hash)
+/* The first step on the keys of an idle slot takes the place of a further lock, so it too waits for woken clients. */
+static bool step_awaits_turn(struct tx_machine *m, struct tx_entry *e, const struct tx_message *step)
+{
+    unsigned used = e->idle & ~(unsigned)step->idle;
+    if (!used || !m->hooks.has_turn)
+        return false;
+    struct tx_slots wanted = { (uint16_t[2]){ 0 }, (used & TX_IDLE_SLOT_0) != 0 };
+    if (used & TX_IDLE_COORDINATOR_SLOT)
+        wanted.v[wanted.n++] = (uint16_t)e->coordinator_slot;
+    e->turn_since = e->turn_since ? e->turn_since : m->now;
+    return m->now - e->turn_since < TURN_WAIT_MS && m->hooks.has_turn(m->hooks.ctx, wanted, e->slots, e->turn_since);
+}
+
+static void run_step(struct tx_machine *m, struct tx_entry *e, const struct tx_message *step, uint64_t hash)
 {
     struct buf reply = BUF_INIT(BUF_UNLIMITED);
     ASSERT(tx_may_write(m));
     ASSERT(!e->unlocked);
+    e->idle &= (unsigned)step->idle;
+    e->turn_since = 0;
     m->host.step_begins(m->host.ctx, e->time);
     m->stepping = e;
     m->hooks.step(m->hooks.ctx, step->data, &reply);
@@ -466,8 +484,8 @@ static bool is_responsible(const struct tx_machine *m, const struct tx_entry *e,
 
 void tx_participant_step(struct tx_machine *m, const struct tx_peer *from, const struct tx_message *step)
 {
-    const struct tx_entry *e = tx_index_find(&m->entries, step->id);
-    if (!tx_may_write(m) || !is_responsible(m, e, (unsigned)step->anchor)) {
+    struct tx_entry *e = tx_index_find(&m->entries, step->id);
+    if (!tx_may_write(m) || !is_responsible(m, e, (unsigned)step->anchor) || (e && step_awaits_turn(m, e, step))) {
         answer(m, from, step, TX_RETRY, BYTES(""));
         return;
     }

@@ -42,6 +42,7 @@ struct tx_request {
      * a slot. An open script must name none. */
     const uint64_t *keys;
     size_t keys_n;
+    bool is_first_idle; /* The first slot only names the coordinator, unless it is repeated. See tx_use. */
 };
 
 /* Why a transaction ended without tx_finish. */
@@ -100,6 +101,14 @@ uint64_t tx_seed(const struct tx *); /* It is the same in a recovery. */
  * in a recovery, and tx_lock only adds new ones. */
 unsigned tx_shards(const struct tx *);
 int tx_shard_of(const struct tx *, unsigned slot); /* -1 if the transaction has not locked the slot */
+
+/* A script must call this for each slot that it has not declared, before it requests a step on keys of that slot.
+ * Until that step runs, other requests may use the keys of slot 0 and of an idle first slot. So no other shard may get
+ * its last step before that one has been answered. */
+void tx_use(struct tx *, unsigned slot);
+/* Whether a script has only a provisional lock of slot 0 outside of its own shard, and has not used that slot. A step
+ * for that shard would make it wait for syncs. */
+bool tx_is_at_home(const struct tx *);
 
 /* Call before requesting a step that writes. A tentative program is then recorded before that step is sent. */
 void tx_commit(struct tx *);

@@ -426,6 +426,8 @@ static unsigned merging_flags(const struct client *c, const struct gateway_reque
         (row->flags & (CMD_ADMIN | CMD_BLOCKING | CMD_MOVABLE_KEYS | CMD_SCRIPT | CMD_NOSCRIPT)) ||
         (slots.several && row->routing != ROUTING_SPLIT))
         return 0;
+    if (slots.first == 0 && node_options(c->node)->gateway.sync_transactions)
+        return 0; /* A batch would wait for the syncs of an open script, even if that uses no key of slot 0. */
     return FORWARD_MERGEABLE | (slots.several_shards ? FORWARD_SPANS : 0) | (c->gathered ? FORWARD_LINGERS : 0);
 }
 

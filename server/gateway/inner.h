@@ -300,7 +300,7 @@ bool gateway_has_one_shard(const struct gateway *);
 struct gateway_slots {
     int first; /* or GATEWAY_ANY_SLOT */
     bool several, several_shards;
-    bool all_plain; /* All are served here, and none is being exported. */
+    bool all_plain; /* All are served here, none is being exported, and no transaction has locked one of the keys. */
 };
 struct gateway_slots gateway_slots_of(struct client *, const struct command_entry *, int argc,
                                       const struct bytes *argv);

@@ -104,7 +104,7 @@ bool gateway_slot_is_exported(struct node *node, unsigned slot)
     return migration_running(cluster) && migration_of_slot(cluster, slot);
 }
 
-static void add_slot(struct slot_search *s, unsigned slot)
+static void add_slot(struct slot_search *s, unsigned slot, bool is_spared)
 {
     struct gateway *g = s->gateway;
     if (s->found.first == GATEWAY_ANY_SLOT)
@@ -112,7 +112,8 @@ static void add_slot(struct slot_search *s, unsigned slot)
     s->found.several |= (int)slot != s->found.first;
     if (s->found.several && !s->found.several_shards)
         s->found.several_shards = peer_by_slot(g, (int)slot) != peer_by_slot(g, s->found.first);
-    s->found.all_plain &= cluster_serves(node_served(g->node), slot) && !gateway_slot_is_exported(g->node, slot);
+    s->found.all_plain &=
+        (is_spared || cluster_serves(node_served(g->node), slot)) && !gateway_slot_is_exported(g->node, slot);
 }
 
 bool gateway_has_one_shard(const struct gateway *g)
@@ -129,10 +130,12 @@ static bool add_keys(void *search, const struct command_entry *cmd, int argc, co
     struct key_refs keys;
     if (command_keys(cmd, argv, argc, &keys) < 0)
         return false;
-    for (int i = 0; i < keys.n; i++)
-        add_slot(search, key_slot(argv[keys.refs[i].index]));
-    key_refs_done(&keys);
     struct slot_search *s = search;
+    for (int i = 0; i < keys.n; i++) {
+        struct bytes key = argv[keys.refs[i].index];
+        add_slot(s, key_slot(key), slot_locks_spare_key(s->gateway->node, cmd, key));
+    }
+    key_refs_done(&keys);
     s->found.several_shards |=
         instruction_patterns(cmd, argc, argv) == PATTERNS_ANY_SLOT && !gateway_has_one_shard(s->gateway);
     return false;
@@ -145,7 +148,7 @@ struct gateway_slots gateway_slots_of(struct client *c, const struct command_ent
     const struct gateway_watch *watches = NULL;
     (void)(command_is_exec(cmd) ? multi_any(c, add_keys, &search) : add_keys(&search, cmd, argc, argv));
     for (size_t i = 0, n = client_is_session(c) ? gateway_session_watches(c, &watches) : 0; i < n; i++)
-        add_slot(&search, watches[i].slot);
+        add_slot(&search, watches[i].slot, false);
     return search.found;
 }
 

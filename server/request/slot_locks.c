@@ -169,6 +169,13 @@ static bool may_use_other_keys(const struct command_entry *cmd)
            command_is(cmd, "sort_ro");
 }
 
+bool slot_locks_spare_key(struct node *node, const struct command_entry *cmd, struct bytes key)
+{
+    const struct slot_locks *l = node_dispatch(node)->locks;
+    return l && ks_key_is_locked(node_keyspace(node), key) && !may_use_other_keys(cmd) &&
+           may_share(l, key_slot(key), key);
+}
+
 static bool survey_command(void *ctx, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
     struct survey *s = ctx;

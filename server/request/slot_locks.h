@@ -21,6 +21,8 @@ void slot_locks_resume_all(struct slot_locks *);     /* after a change that may 
 /* Call after the ledger has changed, and every few milliseconds while it has entries. */
 void slot_locks_turn(struct slot_locks *, bool has_entries, msec_t now);
 
+/* Whether the command can use this key although its slot is locked. False for one that may use unnamed keys. */
+bool slot_locks_spare_key(struct node *, const struct command_entry *, struct bytes key);
 /* Whether the command's keys are in a locked slot, but may all be used. A script must prove that it uses no others. */
 bool slot_locks_spare_keys(struct node *, const struct command_entry *, int argc, const struct bytes *argv);
 

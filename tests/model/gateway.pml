@@ -42,13 +42,14 @@
  *     31  A script at home waits for slot 0's disk (-DHUNG=1).       13
  *     32  A shard resumes without its best disk (-DRESUME=1).         2
  *     33  A master drops a member without a sync (-DRESUME=1).        2
+ *     36  Slot 0 stays idle after a step has used its keys.          12
  *
  * Properties. With -DASYNC, only ONCE and ENDS are checked; -DASYNC -DCLAIM_ALL shows that the others do not hold.
  *     ONCE      The data of a shard never contains a step twice.
  *     ENDS      When faults stop, every transaction ends, and no lock or record remains.
  *     ATOMIC    In the end, a transaction has all of its effects or none, and all if it was acknowledged.
- *     ISOLATED  Unlocked slots never show a part of a transaction, and the order of transactions has no cycle. A borrower
- *               counts as earlier than its lender, although it sees the lender's earlier writes.
+ *     ISOLATED  Unlocked and idle slots never show a part of a transaction, and the order of transactions has no cycle. A
+ *               borrower counts as earlier than its lender, although it sees the lender's earlier writes.
  *     SNAPSHOT  A read without locks sees all of a transaction or none of it.
  *     PAUSED    A lender runs no step until its borrower has run all of its own.
  * With -DPOWER, an acknowledged transaction may vanish if its home has not synced, and PAUSED is not checked, because a
@@ -123,7 +124,7 @@ mtype = { BATCH, SCRIPT, OPEN,      /* kinds of programs */
           LOCKING, TENTATIVE, STARTED,  /* at the home; 0 means unknown */
           HELD, KEPT, ENDED };      /* at a participant: locked, unlocked with a record, and only the ID remembered */
 
-typedef Program { mtype kind; byte home, declared, all, key; byte at[K] };     /* Key 0 means whole slots. */
+typedef Program { mtype kind; byte home, declared, all, key; bool names_0; byte at[K] };     /* Key 0 means whole slots. */
 typedef Entry {
     mtype phase;                    /* STARTED is in the stream, and the others only in memory */
     byte granted, answered, last;   /* in the home's memory: shards, steps and the latest reply */
@@ -134,6 +135,7 @@ typedef Entry {
     bool hashed;                    /* in the participant's memory: it knows the holder's key */
     byte offered;                   /* in the participant's memory: the transactions that may borrow the slot */
     bool firm;                      /* in the home's memory: it has locked slot 0 again, with a sync */
+    bool idle;                      /* in the participant's memory: no step has used this undeclared slot 0 */
     bool provisional                /* in the participant's memory: it has granted the lock only without a sync */
 };
 typedef Node { Entry e[T]; byte writes };
@@ -166,6 +168,8 @@ hidden byte i, j, result;
 #define E(n, t) node[n].e[t]
 #define SHARD(n) (n == OLD -> old_shard : n)
 #define FREE(n) (E(n, 0).state != HELD && E(n, 1).state != HELD && E(n, 2).state != HELD)
+#define SPARES(n, t) (E(n, t).state != HELD || E(n, t).idle)
+#define VISIBLE(n) (SPARES(n, 0) && SPARES(n, 1) && SPARES(n, 2))       /* to requests within one shard */
 #define DISJOINT(t, u) (p[t].key && p[u].key && p[t].key != p[u].key)
 #define SHARES(n, t, u) (E(n, t).hashed && DISJOINT(t, u) || p[u].key && (BUG == 19 && !E(n, t).hashed || BUG == 20 && !p[t].key))
 #define LENDS(n, t, u) (E(n, t).state != HELD || HAS(E(n, t).offered, u) || SHARES(n, t, u))
@@ -212,7 +216,7 @@ inline note_change(n, happened) {
 inline forget(n, t, next) {
     note_change(n, E(n, t).state == HELD && BUG != 21);     /* An unlock counts as a change. */
     E(n, t).state = next; E(n, t).done = 0; E(n, t).saved[0] = 0; E(n, t).saved[1] = 0; E(n, t).saved[2] = 0;
-    E(n, t).offered = 0; E(n, t).hashed = false; E(n, t).provisional = false
+    E(n, t).offered = 0; E(n, t).hashed = false; E(n, t).provisional = false; E(n, t).idle = false
 }
 
 inline grant(n, t, provisionally) {
@@ -221,6 +225,7 @@ inline grant(n, t, provisionally) {
     };
     E(n, t).provisional = provisionally && (!E(n, t).state || E(n, t).provisional);
     E(n, t).hashed = E(n, t).hashed || !E(n, t).state && p[t].key;
+    E(n, t).idle = E(n, t).idle || POWER && n == 0 && !E(n, t).state && !p[t].names_0;
     E(n, t).state = (E(n, t).state == KEPT -> KEPT : HELD)
 }
 
@@ -241,7 +246,8 @@ inline run_step(n, t, k, argument) {
         E(n, t).effects = E(n, t).effects | BIT(k);
         E(n, t).done = E(n, t).done | BIT(k);
         E(n, t).saved[k] = 16 * argument + result;
-        E(n, t).state = (p[t].kind == BATCH -> KEPT : HELD); E(n, t).hashed = false
+        E(n, t).state = (p[t].kind == BATCH -> KEPT : HELD); E(n, t).hashed = false;
+        E(n, t).idle = E(n, t).idle && BUG == 36
     :: else -> result = 255
     fi
 }
@@ -404,7 +410,7 @@ inline lose_memory(s) {
         enter(s, i, (E(s, i).phase == STARTED || BUG == 15 && E(s, i).phase == TENTATIVE -> STARTED : 0));
         E(s, i).state = (BUG == 3 && E(s, i).state == HELD && !E(s, i).done -> 0 : E(s, i).state);
         E(s, i).done = (BUG == 4 -> 0 : E(s, i).done); E(s, i).offered = 0; E(s, i).hashed = false;
-        E(s, i).provisional = false
+        E(s, i).provisional = false; E(s, i).idle = false
     };
     skip
 }
@@ -470,13 +476,13 @@ end:
 
 inline program(t, its_kind, its_home, its_declared, a, b, c) {
     p[t].kind = its_kind; p[t].home = its_home; p[t].at[0] = a; p[t].at[1] = b; p[t].at[2] = c;
-    p[t].declared = its_declared | (its_kind == OPEN && BUG != 11);
+    p[t].declared = its_declared | (its_kind == OPEN && BUG != 11); p[t].names_0 = its_declared & 1;
     p[t].all = (a != NO) + 2 * (b != NO) + 4 * (c != NO)
 }
 
 #define AFTER(a, b) HAS(after[a], b)
-#define PART(s) (FREE(s) && E(s, t).effects)
-#define GAP(s) (FREE(s) && E(s, t).effects != STEPS_AT(t, s))
+#define PART(s) (VISIBLE(s) && E(s, t).effects)
+#define GAP(s) (VISIBLE(s) && E(s, t).effects != STEPS_AT(t, s))
 proctype observer(byte t) {
 end:
     atomic {

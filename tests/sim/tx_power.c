@@ -211,6 +211,7 @@ static void send_batch(struct tx *tx, const struct program *p, struct run *r)
 static void send_next(struct tx *tx, const struct program *p, struct run *r)
 {
     uint16_t slot = slot_of(p->accounts[r->next]);
+    tx_use(tx, slot);
     r->awaited = tx_shard_of(tx, slot);
     if (r->awaited < 0) {
         tx_lock(tx, &slot, 1);
@@ -299,6 +300,7 @@ static void submit(struct model *m)
     q.keys_n = p.kind < PROGRAM_LATE ? q.slots_n : 0;
     q.flags = (p.kind >= PROGRAM_SCRIPT ? TX_SCRIPT | TX_LOANS : 0) | (p.kind == PROGRAM_OPEN ? TX_OPEN : 0) |
               (p.stopped ? TX_UNSYNCED : 0);
+    q.is_first_idle = p.kind == PROGRAM_OPEN;
     q.tentative = !writes_at_once && (q.flags & TX_SCRIPT);
     m->unanswered += p.kind != PROGRAM_PLAIN;
     if (!writes_at_once) {

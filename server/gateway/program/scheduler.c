@@ -170,6 +170,7 @@ static struct tx_request make_request(struct run *r, unsigned flags)
                  ((flags & TASK_SCRIPT) && r->version >= 2 ? TX_LOANS : 0),
         .timeout_ms = is_merged(r) || left < MERGE_PATIENCE_MS ? MERGE_PATIENCE_MS : left,
         .owner = r,
+        .is_first_idle = true,
     };
 }
 

@@ -156,6 +156,9 @@ static void lock_undeclared(struct remote_script *s, const struct instruction *c
 {
     struct run *r = s->run;
     size_t first = 0;
+    for (const struct instruction *in = calls; r->outcome == RUN_OK && in < calls + n; in++)
+        for (int i = 0; i < in->keys_n; i++)
+            tx_use(r->tx, in->keys[i].slot);
     while (first < n && run_has_locks(r, &calls[first]))
         first++;
     if (first == n)
