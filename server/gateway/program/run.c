@@ -130,7 +130,7 @@ struct run *run_new(struct programs *p)
     struct run *r = mem_zalloc(sizeof(*r));
     r->programs = p;
     r->node = p->node;
-    r->program = r->error = r->slots = r->messages = BUF_INIT(BUF_UNLIMITED);
+    r->program = r->error = r->slots = r->messages = r->deferred_checks = BUF_INIT(BUF_UNLIMITED);
     list_init(&r->tasks);
     list_init(&r->followers);
     return r;
@@ -148,6 +148,7 @@ void run_free(struct run *r)
     buf_done(&r->error);
     buf_done(&r->slots);
     buf_done(&r->messages);
+    buf_done(&r->deferred_checks);
     arena_done(&r->arena);
     mem_free(r);
 }

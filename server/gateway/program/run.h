@@ -62,6 +62,8 @@ struct run {
     size_t borrowed_bytes;    /* of the current task */
     struct buf messages;      /* the operations that are postponed (postponed.h) */
     bool postpones;
+    struct buf deferred_checks; /* of databases, for the shard of slot 0 (script_remote.c) */
+    int missing_db;             /* the lowest one that has failed such a check, or 0 */
     unsigned admitted_shards; /* The shards below this number have checked their gates. */
     struct run_shard *shards;
     unsigned shards_n;

@@ -156,9 +156,6 @@ static void lock_undeclared(struct remote_script *s, const struct instruction *c
 {
     struct run *r = s->run;
     size_t first = 0;
-    for (const struct instruction *in = calls; r->outcome == RUN_OK && in < calls + n; in++)
-        for (int i = 0; i < in->keys_n; i++)
-            tx_use(r->tx, in->keys[i].slot);
     while (first < n && run_has_locks(r, &calls[first]))
         first++;
     if (first == n)
@@ -172,6 +169,42 @@ static void lock_undeclared(struct remote_script *s, const struct instruction *c
     s->has_undeclared = true;
     run_lock(r, calls + first, n - first);
     ASSERT(run_has_locks(r, &calls[n - 1]));
+}
+
+static void queue_database_check(struct run *r, unsigned shard, struct step_context context, struct bytes *ret_error)
+{
+    const struct step_context current = r->context;
+    r->context = context;
+    r->context.db = 0;
+    run_queue_data(r, shard, OP_DATABASE, arena_printf(&r->arena, "%d", context.db), ret_error);
+    r->context = current;
+}
+
+/* A step for the shard of slot 0 would make a script wait for syncs, so its checks are deferred while the script stays
+ * in its own shard. They are not omitted, because that shard must get the same steps in a recovery by any release. */
+static void send_deferred_checks(struct run *r)
+{
+    const struct step_context *contexts = (const void *)r->deferred_checks.p;
+    for (size_t i = 0; i < r->deferred_checks.n / sizeof(*contexts); i++) {
+        struct bytes error;
+        queue_database_check(r, run_shard_of(r, 0), contexts[i], &error);
+        run_flush(r);
+        if (error.n && (!r->missing_db || contexts[i].db < r->missing_db))
+            r->missing_db = contexts[i].db;
+    }
+    buf_done(&r->deferred_checks);
+}
+
+/* Precedes the steps of every call. */
+static void acquire_slots(struct remote_script *s, const struct instruction *calls, size_t n)
+{
+    struct run *r = s->run;
+    for (const struct instruction *in = calls; r->outcome == RUN_OK && in < calls + n; in++)
+        for (int i = 0; i < in->keys_n; i++)
+            tx_use(r->tx, in->keys[i].slot);
+    lock_undeclared(s, calls, n);
+    if (r->outcome == RUN_OK && !tx_is_at_home(r->tx))
+        send_deferred_checks(r);
 }
 
 /* The shard of slot 0 admits an open script without this check if it has none of the declared keys. */
@@ -223,12 +256,17 @@ static const struct result *check_database(struct remote_script *s, const struct
     const int db = r->context.db;
     if (db == 0 || r->outcome != RUN_OK || !(in->keys_n || instruction_needs_all_shards(in->cmd)))
         return NULL;
+    if (r->missing_db && db >= r->missing_db)
+        return result_of(r, BYTES("-" LACKS_DATABASE "\r\n"));
     unsigned first = db > s->checked_db ? RUN_COORDINATOR + 1 : s->checked_shards, shards = tx_shards(r->tx);
     struct bytes *errors = arena_array(&r->arena, shards, sizeof(*errors));
-    r->context.db = 0;
-    for (unsigned i = first; i < shards; i++)
-        run_queue_data(r, i, OP_DATABASE, arena_printf(&r->arena, "%d", db), &errors[i]);
-    r->context.db = db;
+    for (unsigned i = first; i < shards; i++) {
+        errors[i] = BYTES("");
+        if (tx_is_at_home(r->tx))
+            (void)buf_append(&r->deferred_checks, bytes_of(&r->context, sizeof(r->context)));
+        else
+            queue_database_check(r, i, r->context, &errors[i]);
+    }
     run_flush(r);
     for (unsigned i = first; i < shards; i++)
         if (errors[i].n)
@@ -269,7 +307,7 @@ struct room_check {
 static void run_queued(struct remote_script *s, const struct instruction *calls, size_t n)
 {
     struct run *r = s->run;
-    lock_undeclared(s, calls, n);
+    acquire_slots(s, calls, n);
     if (r->outcome != RUN_OK)
         return;
     unsigned shards = tx_shards(r->tx);
@@ -338,7 +376,7 @@ static void call_in_steps(struct remote_script *s, const struct script_call *cal
     if (in->keys_n && !r->has_used_key)
         scheduler_note_first_key(r, in->keys[0].slot);
     r->has_used_key |= in->keys_n > 0;
-    lock_undeclared(s, in, 1);
+    acquire_slots(s, in, 1);
     r->has_strayed = r->has_strayed || strays(s, in);
     const struct result *result = check_database(s, in);
     if (!result)
