@@ -46,7 +46,7 @@ enum frame_flags {
     FRAME_ASKING = 1 << 1,
     FRAME_UNCHECKED = 1 << 2,
     FRAME_NOTED = 1 << 3,      /* The prefix is a note. */
-    FRAME_EXEC = 1 << 4,       /* The prefix has a stamp and a slot for each watch. The queued commands precede EXEC. */
+    FRAME_EXEC = 1 << 4,       /* The prefix has the watches and perhaps their keys. Queued commands precede EXEC. */
     FRAME_READS_HERE = 1 << 5, /* A read across shards, which a gateway sends only to its own node. */
     FRAME_BUNDLE = 1 << 6,     /* Without the flags above: see bundle.h. */
 };

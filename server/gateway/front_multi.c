@@ -4,8 +4,10 @@
  * on the gateway, and EXEC travels to the coordinator as one request with the stamps and the commands. */
 #include "server/gateway/inner.h"
 
+#include "cluster/gateway/tx_sets.h"
 #include "common/keyslot.h"
 #include "common/memory/alloc.h"
+#include "common/protocol.h"
 #include "server/clients/multi.h"
 #include "server/clients/watch.h"
 #include "server/clients/wait.h"
@@ -39,6 +41,18 @@ static void add_watch(struct front *f, struct gateway_watch watch)
     f->watches = mem_realloc(f->watches, (f->watches_n + 1) * sizeof(*f->watches));
     memmove(&f->watches[at + 1], &f->watches[at], (f->watches_n++ - at) * sizeof(*f->watches));
     f->watches[at] = watch;
+}
+
+static void add_watched_key(struct front *f, struct bytes key)
+{
+    enum { KEYS_MAX = 4096 };
+    if (f->watched_keys_n >= KEYS_MAX) {
+        mem_free(f->watched_keys);
+        f->watched_keys = NULL;
+        return;
+    }
+    f->watched_keys = mem_realloc(f->watched_keys, (f->watched_keys_n + 1) * sizeof(*f->watched_keys));
+    f->watched_keys[f->watched_keys_n++] = tx_key(key_slot(key), key);
 }
 
 static void on_watched(void *ctx, const struct gateway_answer *a)
@@ -75,6 +89,7 @@ static void handle_watch(struct call *c)
             .done = on_watched,
             .ctx = w,
         };
+        add_watched_key(client_extra(c->client), argv[1]);
         gateway_ask(gateway_channel_of(c->client), &ask);
     }
 }
@@ -85,9 +100,11 @@ void front_unwatch(struct client *c)
     if (f->channel && (f->watches || watch_has_fired(c)))
         channel_unwatch(f->channel);
     mem_free(f->watches);
+    mem_free(f->watched_keys);
     f->watches = NULL;
+    f->watched_keys = NULL;
     f->watches_in_multi = false;
-    f->watches_n = 0;
+    f->watches_n = f->watched_keys_n = 0;
 }
 
 static void unwatch_and_run(struct call *c)
@@ -169,6 +186,20 @@ static bool note_writes(void *client, const struct command_entry *cmd, int argc,
     return false;
 }
 
+/* Without the watched keys, a transaction locks their whole slots, which matters if it waits for syncs. Any node can
+ * become its coordinator, so all of them must understand the keys. */
+static bool names_watched_keys(struct node *node)
+{
+    const struct cluster *cluster = node_gateway(node)->cluster;
+    bool names = node_options(node)->gateway.sync_transactions;
+    for (size_t i = 0; names && i < cluster_size(cluster); i++) {
+        struct cluster_node_view v;
+        cluster_view(cluster, cluster_at(cluster, i), &v);
+        names = (v.flags & CLUSTER_NODE_MYSELF) || v.protocol > PROTOCOL_0_6;
+    }
+    return names;
+}
+
 static void handle_exec(struct call *c)
 {
     static const struct wait_kind kind = { sizeof(struct wait), .relays = true, .release = front_cancel_asks };
@@ -186,6 +217,8 @@ static void handle_exec(struct call *c)
     struct buf watches = BUF_INIT(BUF_UNLIMITED);
     for (uint32_t i = 0; i < f->watches_n; i++)
         watch_put(&watches, f->watches[i]);
+    for (uint32_t i = 0, n = f->watched_keys && names_watched_keys(c->node) ? f->watched_keys_n : 0; i < n; i++)
+        watched_key_put(&watches, f->watched_keys[i]);
     channel_ask_exec(gateway_channel_of(c->client), &ask, buf_bytes(&watches));
     buf_done(&watches);
 }

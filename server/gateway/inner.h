@@ -202,7 +202,8 @@ struct front {
     struct list_node in_leaving;
     msec_t left_at;
     struct gateway_watch *watches; /* sorted by slot */
-    uint32_t watches_n;
+    uint64_t *watched_keys;        /* from tx_key; NULL if there are too many */
+    uint32_t watches_n, watched_keys_n;
     const struct command_entry *publisher; /* PUBLISH or SPUBLISH, if its pipeline may contain one */
     bool watches_in_multi;                 /* The previous request found both. */
     bool abandoned;                        /* see gateway_abandon and front_drop */
@@ -273,7 +274,8 @@ struct session {
     usec_t arrived;               /* see gateway_session_arrival; 0 if it has not been noted */
     unsigned flags;               /* enum frame_flags */
     enum forward_refusal refusal; /* if `refusing`; the payload is in `reply` */
-    struct buf prefix;            /* the note, or an array of struct gateway_watch */
+    unsigned watches_n;           /* with FRAME_EXEC */
+    struct buf prefix;            /* the note, or an array of struct gateway_watch and then the watched keys */
 };
 
 struct session *session_new(struct inbound_link *, uint32_t number);
@@ -307,4 +309,6 @@ struct gateway_slots gateway_slots_of(struct client *, const struct command_entr
 struct gateway_plan session_intercept(struct client *, const struct gateway_request *);
 void watch_put(struct buf *, struct gateway_watch);
 bool watch_take(struct bytes *in, struct gateway_watch *ret_watch);
+void watched_key_put(struct buf *, uint64_t key); /* Version 0.6.0 rejects it. */
+bool watched_key_take(struct bytes *in, uint64_t *ret_key);
 void sessions_check_watches(struct gateway *); /* after a change of slot owners */

@@ -432,7 +432,15 @@ size_t gateway_session_watches(const struct client *c, const struct gateway_watc
 {
     const struct session *s = session_of(c);
     *ret_watches = (const void *)s->prefix.p;
-    return s->flags & FRAME_EXEC ? s->prefix.n / sizeof(**ret_watches) : 0;
+    return s->flags & FRAME_EXEC ? s->watches_n : 0;
+}
+
+size_t gateway_session_watched_keys(const struct client *c, const uint64_t **ret_keys)
+{
+    const struct gateway_watch *watches;
+    size_t n = gateway_session_watches(c, &watches);
+    *ret_keys = n ? (const uint64_t *)(watches + n) : NULL;
+    return n ? (session_of(c)->prefix.n - n * sizeof(*watches)) / sizeof(**ret_keys) : 0;
 }
 
 /* The gateway has already replied QUEUED, so a command that fails here only makes EXEC abort. */
@@ -490,6 +498,9 @@ static bool apply_flags(struct session *s, unsigned flags, struct bytes *payload
         return buf_append(&s->prefix, prefix) == 0;
     for (struct gateway_watch watch; watch_take(&prefix, &watch);)
         (void)buf_append(&s->prefix, bytes_of(&watch, sizeof(watch)));
+    s->watches_n = (unsigned)(s->prefix.n / sizeof(struct gateway_watch));
+    for (uint64_t key; watched_key_take(&prefix, &key);)
+        (void)buf_append(&s->prefix, bytes_of(&key, sizeof(key)));
     return prefix.n == 0 && !(flags & FRAME_NOTED) && queue_transaction(s, payload);
 }
 

@@ -40,5 +40,7 @@ struct gateway_watch {
 };
 /* The watches of the EXEC that this session is running. Its commands are in the session's queue (clients/multi.h). */
 size_t gateway_session_watches(const struct client *session, const struct gateway_watch **ret_watches);
+/* All of their keys, from tx_key. Returns 0 if the gateway has not named them. */
+size_t gateway_session_watched_keys(const struct client *session, const uint64_t **ret_keys);
 /* Call this on the slot's owner. Returns false if EXEC must abort. The gateway removes the watches after EXEC. */
 bool gateway_watch_holds(struct node *, struct gateway_watch);

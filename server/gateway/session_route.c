@@ -2,6 +2,7 @@
  * slots, and is repeated whenever the request has waited. */
 #include "server/gateway/inner.h"
 
+#include "cluster/gateway/tx_sets.h"
 #include "cluster/migration/migration.h"
 #include "common/keyslot.h"
 #include "server/clients/acl.h"
@@ -32,6 +33,23 @@ bool watch_take(struct bytes *in, struct gateway_watch *ret_watch)
         tagged >> 8 >= CLUSTER_SLOTS)
         return false;
     *ret_watch = (struct gateway_watch){ stamp, (unsigned)(tagged >> 8) };
+    *in = rest;
+    return true;
+}
+
+void watched_key_put(struct buf *b, uint64_t key)
+{
+    frame_put_number(b, key << 8 | 'K');
+}
+
+bool watched_key_take(struct bytes *in, uint64_t *ret_key)
+{
+    struct bytes rest = *in;
+    uint64_t tagged;
+    if (!frame_take_number(&rest, &tagged) || (tagged & 0xff) != 'K' ||
+        tagged >> 8 >> TX_KEY_SLOT_SHIFT >= CLUSTER_SLOTS)
+        return false;
+    *ret_key = tagged >> 8;
     *in = rest;
     return true;
 }

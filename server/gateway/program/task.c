@@ -77,6 +77,14 @@ static struct bytes add_script(struct task *task, struct node *node, const struc
     return task->flags & TASK_ALL_SLOTS ? BYTES("") : source; /* An earlier command may load or flush scripts. */
 }
 
+static void lock_key(struct task *task, uint64_t key)
+{
+    if (task->keys.n < LOCKED_KEYS_MAX * sizeof(key))
+        (void)buf_append(&task->keys, bytes_of(&key, sizeof(key)));
+    else
+        task->flags |= TASK_WHOLE_SLOTS;
+}
+
 /* The first two keys in different slots represent the request in the advice on hash tags. */
 static void add_key(struct task *task, const struct command_entry *request, struct bytes key, uint16_t slot)
 {
@@ -88,10 +96,7 @@ static void add_key(struct task *task, const struct command_entry *request, stru
         programs_note_cross_slots(task->programs, request, task->first_key, key);
     }
     slot_list_add(&task->slots, slot);
-    if (task->keys.n < LOCKED_KEYS_MAX * sizeof(uint64_t))
-        (void)buf_append(&task->keys, bytes_of(&(uint64_t){ tx_key(slot, key) }, sizeof(uint64_t)));
-    else
-        task->flags |= TASK_WHOLE_SLOTS;
+    lock_key(task, tx_key(slot, key));
 }
 
 /* A fast command reads at most one element of a collection per argument. Zero elements stand for a removal. */
@@ -150,9 +155,13 @@ static void add_transaction(struct task *task, struct call *c)
     task->flags |= TASK_EXEC;
     for (int i = 0; (queued = multi_at(c->client, i, &cmd)); i++)
         add_command(task, c, cmd, queued->argc, queued->argv);
+    const uint64_t *keys;
+    size_t keys_n = gateway_session_watched_keys(c->client, &keys);
+    for (size_t i = 0; i < keys_n; i++)
+        lock_key(task, keys[i]);
     const struct gateway_watch *watches;
     for (size_t i = 0, n = gateway_session_watches(c->client, &watches); i < n; i++) {
-        task->flags |= TASK_LOCKS | TASK_ALONE | TASK_WHOLE_SLOTS;
+        task->flags |= TASK_LOCKS | TASK_ALONE | (keys_n ? 0 : TASK_WHOLE_SLOTS);
         slot_list_add(&task->slots, (uint16_t)watches[i].slot);
         encode_number(&task->check, watches[i].stamp);
         encode_number(&task->check, watches[i].slot);
