@@ -48,7 +48,7 @@ struct blocked {
     struct relation keys;
     struct relation groups; /* a name is the address of a key's name, followed by the name of the group */
     struct list ready;      /* of struct key_state */
-    struct list locked;     /* the same, for ready keys in locked slots */
+    struct list locked;     /* the same, for ready keys that are locked, or whose next client needs a locked key */
     struct list passed;     /* the same, for keys whose waiters have passed their turn on */
     struct list paused;     /* of struct wait: their time to run again came while writes were paused */
     struct list direct;     /* of struct block, whose clients have CLIENT_DIRECT; oldest first */
@@ -165,14 +165,19 @@ static void reply_timed_out(struct wait *w)
         resp_null_array(client_writer(w->client));
 }
 
+/* The command may use more keys than it waits for, such as the destination of BLMOVE. */
 static bool has_locked_key(const struct block *k)
 {
     const struct keyspace *ks = node_keyspace(k->wait.client->node);
-    LIST_EACH(&k->keys.links, n) {
-        if (ks_key_is_locked(ks, relation_text(LIST_ITEM(n, struct relation_link, in_side)->name)))
-            return true;
-    }
-    return false;
+    const struct kept *request = k->wait.request;
+    struct key_refs keys;
+    if (!ks_locked_slots(ks) || command_keys(k->wait.cmd, request->argv, request->argc, &keys) < 0)
+        return false;
+    bool has = false;
+    for (int i = 0; !has && i < keys.n; i++)
+        has = ks_key_is_held(ks, request->argv[keys.refs[i].index]);
+    key_refs_done(&keys);
+    return has;
 }
 
 static void on_time_out(struct wait *w, bool writes_paused)
@@ -491,6 +496,14 @@ static bool blocks_again(struct blocked *b, struct block *k)
     return b->blocked_again == k;
 }
 
+static void await_unlock(struct blocked *b, struct key_state *s, bool came, int64_t turns)
+{
+    s->came |= came;
+    s->turns += turns > 0 ? turns : 0;
+    list_remove(&s->in_ready);
+    list_push_back(&b->locked, &s->in_ready);
+}
+
 /* Serves the clients of one key, oldest first. Serving removes only the client's own link, and the name with the last
  * link, so the name is valid as long as `at` is. */
 static void serve_key(struct blocked *b, struct relation_name *name, bool came)
@@ -515,6 +528,10 @@ static void serve_key(struct blocked *b, struct relation_name *name, bool came)
             continue;
         if (k->waiter && k->waiter->woken && k->type != TYPE_STREAM)
             return;
+        if (!k->waiter && for_this_one(e, k, came) && has_locked_key(k)) {
+            await_unlock(b, state, came, turns); /* The clients behind it must not go first. */
+            return;
+        }
         bool waits = k->waiter || !for_this_one(e, k, came) || blocks_again(b, k);
         if (waits && k->groups.links_n)
             at = behind_group(b, name, k);
@@ -529,7 +546,7 @@ void blocked_serve_ready(struct node *node)
     b->serving = true;
     while (!list_empty(&b->ready)) {
         struct key_state *s = LIST_ITEM(list_pop_front(&b->ready), struct key_state, in_ready);
-        if (ks_key_is_locked(node_keyspace(node), relation_text(s->name))) {
+        if (ks_key_is_held(node_keyspace(node), relation_text(s->name))) {
             list_push_back(&b->locked, &s->in_ready);
             continue;
         }

@@ -13,7 +13,7 @@ void blocked_serve_ready(struct node *);    /* runs the commands of those who ca
 /* A command whose block_until time comes while writes are paused waits for blocked_resume. */
 bool blocked_any_paused(const struct blocked *);
 void blocked_resume(struct blocked *);
-void blocked_slots_unlocked(struct blocked *); /* A key in a locked slot is not served until this call. */
+void blocked_slots_unlocked(struct blocked *); /* A client that has met a locked key is not served until this call. */
 bool blocked_awaits_slot(const struct blocked *, unsigned slot); /* One of its keys is ready, but not served yet. */
 /* The keyspace's `touched` hook, called only while somebody is blocked: a key was changed or deleted, or (key.p NULL) a
  * database flushed or swapped. Wakes those who asked to be woken when their key goes. */

@@ -128,7 +128,7 @@ struct survey {
     bool locked, remote;
 };
 
-/* Blocked clients are served only once the slot is free, and the request must not overtake one that has been woken. */
+/* A blocked client that has met a locked key is served once the slot is free, and the request must not overtake it. */
 static bool may_share(const struct slot_locks *l, unsigned slot, struct bytes key)
 {
     return !ks_key_is_held(node_keyspace(l->node), key) && cluster_serves(cluster_served(l->cluster), slot) &&
