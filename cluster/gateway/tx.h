@@ -80,6 +80,8 @@ void tx_turn_ended(struct tx_machine *); /* The answer of the hook `has_turn` ma
 bool tx_syncs(const struct tx_machine *); /* the answer of the host */
 /* If so, the driver must sync the stream as soon as it is written, and then check tx_deadline again. */
 bool tx_awaits_sync(const struct tx_machine *);
+/* The latest wall time at which a sync of another shard became overdue and has not been reported as finished, or 0. */
+msec_t tx_unfinished_sync(const struct tx_machine *);
 enum { TX_SYNC_WAIT_MS = 500 }; /* After this time, the sync is overdue. */
 
 /* ---- the ledger; each `records` is a sequence of any length ---- */

@@ -170,6 +170,9 @@ struct tx_machine {
     struct list unsynced;  /* batches of messages that wait for a sync, the oldest first */
     struct buf next_batch; /* only during tx_run */
     int64_t overdue_position;
+    struct buf notified;     /* the peers that got a message before its sync; an array of struct tx_peer */
+    int64_t unheld_position; /* on which the last such message relied */
+    uint64_t notice;         /* see tx_is_notice */
 
     struct tx_index entries, begun, terms;
     struct tx_hold **holds;          /* by slot; NULL until the first lock */
@@ -214,6 +217,14 @@ static inline bool tx_same_peer(const struct tx_peer *a, const struct tx_peer *b
 static inline unsigned tx_idle_bits(unsigned slot, unsigned coordinator_slot)
 {
     return (slot == 0 ? TX_IDLE_SLOT_0 : 0) | (slot == coordinator_slot ? TX_IDLE_COORDINATOR_SLOT : 0);
+}
+
+/* A notice tells a peer about an overdue sync. It is an ENDED message, which every release records in its ledger, for
+ * the sender's term without bit 0, which all real terms have. Its range goes from 0 to twice the wall time at which the
+ * sync became overdue. A second notice adds one to that when everything on which the peer relies has been synced. */
+static inline bool tx_is_notice(uint64_t term)
+{
+    return term && !(term & 1);
 }
 
 static inline bool tx_has_begun(const struct tx *tx)

@@ -57,6 +57,17 @@ bool tx_has_ended(const struct tx_machine *m, struct tx_id id)
     return t && tx_ranges_has(&t->ended, id.number);
 }
 
+msec_t tx_unfinished_sync(const struct tx_machine *m)
+{
+    uint64_t latest = 0;
+    LIST_EACH(&m->terms.order, at) {
+        const struct term *t = tx_item_at(at);
+        uint64_t number = tx_is_notice(t->item.id.term) && t->ended.n ? t->ended.v[0].last : 0;
+        latest = number % 2 == 0 && number > latest ? number : latest;
+    }
+    return (msec_t)(latest / 2);
+}
+
 size_t tx_entry_steps(const struct tx_entry *e)
 {
     return e->steps.n / sizeof(struct tx_done_step);
@@ -350,12 +361,19 @@ void tx_reset(struct tx_machine *m)
 
 /* ---- snapshots ---- */
 
-void tx_export_ended(const struct tx_machine *m, struct buf *ret_records)
+static void save_terms(const struct tx_machine *m, bool with_notices, struct buf *out)
 {
     LIST_EACH(&m->terms.order, at) {
         const struct term *t = tx_item_at(at);
-        tx_message_write(&(struct tx_message){ TX_RECORD_ENDED, t->item.id, .ended = t->ended }, ret_records);
+        if (with_notices || !tx_is_notice(t->item.id.term))
+            tx_message_write(&(struct tx_message){ TX_RECORD_ENDED, t->item.id, .ended = t->ended }, out);
     }
+}
+
+/* Another shard would never learn that an overdue sync has finished. */
+void tx_export_ended(const struct tx_machine *m, struct buf *ret_records)
+{
+    save_terms(m, false, ret_records);
 }
 
 static void save_entry(const struct tx_entry *e, struct buf *out)
@@ -378,7 +396,7 @@ static void save_entry(const struct tx_entry *e, struct buf *out)
 
 void tx_save(const struct tx_machine *m, struct buf *ret_records)
 {
-    tx_export_ended(m, ret_records);
+    save_terms(m, true, ret_records);
     LIST_EACH(&m->entries.order, at) {
         save_entry(tx_item_at(at), ret_records);
     }

@@ -111,6 +111,12 @@ enum tx_location tx_send_to_owner(struct tx_machine *m, unsigned slot, const str
     return location;
 }
 
+static bool is_known_notice(const struct tx_machine *m, const struct tx_message *ended)
+{
+    return tx_is_notice(ended->id.term) && ended->ended.n &&
+           tx_has_ended(m, (struct tx_id){ ended->id.term, ended->ended.v[0].last });
+}
+
 static void handle(struct tx_machine *m, const struct tx_peer *from, const struct tx_message *message)
 {
     switch (message->kind) {
@@ -143,7 +149,7 @@ static void handle(struct tx_machine *m, const struct tx_peer *from, const struc
         tx_participant_busy(m, message);
         break;
     case TX_RECORD_ENDED:
-        if (tx_may_write(m))
+        if (tx_may_write(m) && !is_known_notice(m, message))
             tx_record(m, message);
         break;
     default:
@@ -237,7 +243,7 @@ struct tx_machine *tx_machine_new(const struct tx_host *host, const struct tx_ho
     struct tx_machine *m = mem_zalloc(sizeof(*m));
     m->host = *host;
     m->hooks = *hooks;
-    m->inbox = m->reading = m->scratch = m->next_batch = BUF_INIT(BUF_UNLIMITED);
+    m->inbox = m->reading = m->scratch = m->next_batch = m->notified = BUF_INIT(BUF_UNLIMITED);
     prng_init(&m->prng, seed);
     m->last_tag = prng_u64(&m->prng) >> 16; /* An answer to an earlier process must not match a call. */
     m->last_tie = prng_u64(&m->prng) >> 16;

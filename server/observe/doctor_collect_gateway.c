@@ -124,6 +124,7 @@ void collect_gateway(struct doctor_collector *l, struct doctor_facts *f, usec_t 
     f->gateway.broken = r.transactions.broken;
     f->gateway.stopped = r.programs.stopped_scripts;
     f->gateway.overdue_at = r.transactions.is_sync_overdue ? f->now : r.transactions.overdue_at;
+    f->gateway.unfinished_sync_at = f->replica ? 0 : tx_unfinished_sync(tx_driver_machine(l->node));
     collect_doubt(l->node, f);
     if (now - t->since < MINUTE_US)
         return;

@@ -191,6 +191,7 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
         enum doctor_doubt { DOUBT_NONE, DOUBT_FAILOVER, DOUBT_RESUMPTION, DOUBT_CRASH, DOUBT_REBOOT } doubt;
         msec_t doubt_at;   /* Unix time of that failure, which may have left transactions partly applied */
         msec_t overdue_at; /* when transactions last gave up waiting for a sync, or 0 */
+        msec_t unfinished_sync_at; /* see tx_unfinished_sync */
         msec_t reset_at;   /* of DOCTOR RESET */
         uint64_t spanning, open_runs;                                /* in the last minute */
         uint64_t contained_runs; /* the open runs that `learned` would have avoided */

@@ -36,6 +36,17 @@ static bool is_recent(const struct doctor_facts *f, msec_t at, msec_t period_ms)
     return at > f->gateway.reset_at && f->now - at < period_ms;
 }
 
+static enum doctor_state overdue_elsewhere(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (!is_recent(f, f->gateway.unfinished_sync_at, DAY_MS))
+        return DOCTOR_FINE;
+    doctor_fix(w, "check the disks of the other shards, check the data if one has lost power, and run DOCTOR RESET");
+    return doctor_found(w,
+                        "A sync on another shard became overdue %s ago, and that shard has not reported its end. If it "
+                        "has lost power, transactions across shards from that time may be partly applied.",
+                        doctor_time((double)(f->now - f->gateway.unfinished_sync_at) / 1000).s);
+}
+
 /* A shard can lose every record of a transaction, so the counter of broken ones proves nothing by staying at zero. */
 static enum doctor_state doubtful(const struct doctor_facts *f, struct doctor_words *w)
 {
@@ -48,7 +59,7 @@ static enum doctor_state doubtful(const struct doctor_facts *f, struct doctor_wo
         [DOUBT_REBOOT] = { "This node restarted after a power failure", "set gateway-sync-transactions yes, " },
     };
     if (!f->gateway.doubt || !is_recent(f, f->gateway.doubt_at, DAY_MS))
-        return DOCTOR_FINE;
+        return overdue_elsewhere(f, w);
     doctor_fix(w, "check the data, %sand run DOCTOR RESET", doubts[f->gateway.doubt].fix);
     return doctor_found(w, "%s %s ago. Transactions across shards from just before that may be partly applied.",
                         doubts[f->gateway.doubt].event, doctor_time((double)(f->now - f->gateway.doubt_at) / 1000).s);
