@@ -780,3 +780,86 @@ Test(tx, only_with_syncs_are_the_other_keys_of_a_locked_slot_free)
     (void)restart();
     cr_assert(tx_key_is_locked(f.machine, 5, BYTES("other")));
 }
+
+static enum tx_kind step_in_slot_0(uint64_t count, unsigned idle)
+{
+    return ask((struct tx_message){ TX_STEP, { 7, 1 }, .count = count, .flags = TX_UNSYNCED, .idle = idle });
+}
+
+static void lock_idle_slot_0(void)
+{
+    f.syncs = true;
+    cr_assert_eq(ask((struct tx_message){ TX_LOCK, { 7, 1 }, .slot = REMOTE_SLOT, .flags = TX_UNSYNCED,
+                                          .idle = TX_IDLE_SLOT_0, .slots = { (uint16_t[]){ 0, 5 }, 2 } }),
+                 TX_GRANTED);
+}
+
+Test(tx, an_idle_slot_excludes_only_transactions_until_a_step_uses_it)
+{
+    lock_idle_slot_0();
+    cr_assert(!tx_key_is_locked(f.machine, 0, BYTES("key")) && tx_key_is_locked(f.machine, 5, BYTES("key")));
+    uint64_t key = tx_key(0, BYTES("key"));
+    (void)ask((struct tx_message){ TX_LOCK, { 9, 1 }, .slots = { &(uint16_t){ 0 }, 1 },
+                                   .keys = { &(struct tx_range){ key, key }, 1 } });
+    cr_assert_eq(tx_stats(f.machine)->entries, 1);
+    release(9);
+    cr_assert_eq(step_in_slot_0(0, TX_IDLE_SLOT_0), TX_REPLY);
+    cr_assert(!tx_key_is_locked(f.machine, 0, BYTES("key")));
+    cr_assert_eq(step_in_slot_0(1, 0), TX_REPLY);
+    cr_assert(tx_key_is_locked(f.machine, 0, BYTES("key")));
+    lock_idle_slot_0(); /* a delayed copy */
+    cr_assert(tx_key_is_locked(f.machine, 0, BYTES("key")));
+}
+
+Test(tx, a_recovered_holder_has_no_idle_slot)
+{
+    lock_idle_slot_0();
+    (void)restart();
+    cr_assert(tx_key_is_locked(f.machine, 0, BYTES("key")));
+}
+
+Test(tx, the_first_use_of_an_idle_slot_waits_briefly_for_a_woken_client)
+{
+    lock_idle_slot_0();
+    f.has_turn = true;
+    cr_assert_eq(step_in_slot_0(0, TX_IDLE_SLOT_0), TX_REPLY);
+    cr_assert_eq(step_in_slot_0(1, 0), TX_RETRY);
+    cr_assert(!tx_key_is_locked(f.machine, 0, BYTES("key")));
+    fake_pass(&f, 250);
+    cr_assert_eq(step_in_slot_0(1, 0), TX_REPLY);
+}
+
+Test(tx, a_ledger_remembers_an_overdue_sync_until_all_that_was_sent_early_is_synced)
+{
+    f.syncs = true;
+    cr_assert_eq(lock(7, 5), 0);
+    fake_pass(&f, TX_SYNC_WAIT_MS);
+    int64_t overdue = (int64_t)f.stream.n;
+    cr_assert_eq(lock(9, 6), TX_GRANTED);
+    f.synced = overdue;
+    fake_pass(&f, 0);
+    cr_assert(!tx_stats(f.machine)->is_sync_overdue && tx_awaits_sync(f.machine));
+    cr_assert_eq(last_sent().kind, TX_GRANTED);
+    cr_assert_eq(sync_disk(), TX_RECORD_ENDED);
+    cr_assert(!tx_awaits_sync(f.machine));
+
+    /* The machine now plays the receiver. */
+    struct buf finished = f.sent, exported = BUF_INIT(BUF_UNLIMITED);
+    struct tx_range all = { 0, 2 * (uint64_t)f.now };
+    const struct tx_message notice = { TX_RECORD_ENDED, last_sent().id, .ended = { &all, 1, 1 } };
+    f.sent = BUF_INIT(BUF_UNLIMITED);
+    msec_t at = f.now;
+    (void)ask(notice);
+    size_t recorded = f.stream.n;
+    (void)ask(notice);
+    cr_assert_eq(f.stream.n, recorded);
+    tx_export_ended(f.machine, &exported);
+    cr_assert_eq(exported.n, 0);
+    (void)restart();
+    cr_assert_eq(tx_unfinished_sync(f.machine), at);
+    tx_received(f.machine, &fake_peer, buf_bytes(&finished));
+    fake_pass(&f, 0);
+    cr_assert_eq(tx_unfinished_sync(f.machine), 0);
+    buf_done(&finished);
+    buf_done(&exported);
+}
