@@ -239,6 +239,11 @@ static void append_value(const struct config_entry *e, struct bytes text, struct
     }
 }
 
+static bool keeps_choice(const struct config_entry *e)
+{
+    return (e->row->flags & CONFIG_KEEP_CHOICE) && e->is_implied && e->is_chosen;
+}
+
 static void want_lines(struct config *c, const struct config_entry *e, struct bytes text)
 {
     c->rewriting->n_wanted = 0;
@@ -248,9 +253,7 @@ static void want_lines(struct config *c, const struct config_entry *e, struct by
     }
     struct buf value = BUF_INIT(BUF_UNLIMITED);
     append_value(e, text, &value);
-    bool is_default = config_entry_is_default(e);
-    bool keeps_choice = (e->row->flags & CONFIG_KEEP_CHOICE) && e->is_implied && e->is_chosen;
-    config_rewrite_line(c, e->row, buf_bytes(&value), !is_default || keeps_choice);
+    config_rewrite_line(c, e->row, buf_bytes(&value), !config_entry_is_default(e) || keeps_choice(e));
     buf_done(&value);
 }
 
@@ -385,7 +388,8 @@ static void rewrite_entry(struct config *c, struct config_rewriting *w, struct c
         return; /* the file and its includes give just this value */
     if (has_old(w, e) && !from_include && old_says_all(w, e))
         return;
-    if ((e->row->flags & CONFIG_DROP_DEFAULT) && !e->any_include && !w->force_all && config_entry_is_default(e))
+    if ((e->row->flags & CONFIG_DROP_DEFAULT) && !e->any_include && !w->force_all && config_entry_is_default(e) &&
+        !keeps_choice(e))
         w->n_wanted = 0;
     lay_over(w, e, from_include);
 }

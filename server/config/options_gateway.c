@@ -41,7 +41,7 @@ const struct config_row gateway_rows[] = {
     I64("gateway-timeout", timeout_ms, "30000", 1, INT_MAX),
     ENUM("gateway-consistency", consistency, "strict", consistency_words),
     ENUM("gateway-open-scripts", open_scripts, "auto", open_words),
-    BOOL("gateway-sync-transactions", sync_transactions, "no", .flags = CONFIG_DROP_DEFAULT),
+    BOOL("gateway-sync-transactions", sync_transactions, "no", .flags = CONFIG_DROP_DEFAULT | CONFIG_KEEP_CHOICE),
     MEMORY("gateway-transfer-limit", transfer_limit, "64mb", 0, 0),
     INT("gateway-replica-port", replica_port, "0", 0, 65535, EXTRA_PORT),
     INT("discovery-port", discovery_port, "0", 0, 65535, EXTRA_PORT),

@@ -155,7 +155,7 @@ const struct config_row replication_rows[] = {
     BOOL("strong", strong, "no", .flags = CONFIG_PER_NODE | CONFIG_NOT_LOADING | CONFIG_KEEP_CHOICE,
          .apply = APPLY_STRONG | APPLY_REPLICATION),
     INT("strong-timeout", strong_timeout, "1000", STRONG_TIMEOUT_MIN_MS, STRONG_TIMEOUT_MAX_MS, TELLS),
-    SPECIAL("strong-resume-after", special_resume_after, "never", TELLS),
+    SPECIAL("strong-resume-after", special_resume_after, "never", TELLS, .flags = CONFIG_KEEP_CHOICE),
     BOOL("strong-bootstrap", strong_bootstrap, "yes", TELLS, PER_NODE),
     STRING("strong-config-file", strong_config_file, "strong.conf", .apply = APPLY_STARTUP_ONLY, PER_NODE),
     /* the link */
