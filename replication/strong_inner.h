@@ -4,6 +4,7 @@
  *   strong_master.c    the commit offset, membership changes, heartbeats, founding a shard
  *   strong_replica.c   the handshake, whom a member follows, joining, acknowledgments, the lease
  *   strong_pace.c      keeping a slow replica out of the shard
+ *   strong_expiry.c    deferred expiration (strong_expiry.h)
  *   strong_resume.c    the doubt after a reboot, and continuing without a member that has every write
  *   strong_witness.c   choosing witnesses, asking them and counting their votes
  *   strong_store.c     saving the state and restoring it at a start; strong_file.c has the format
@@ -63,6 +64,7 @@ struct strong_peer {
     bool told_stalled;  /* that answer said that we cannot serve */
     bool acked;         /* as a member, on this connection */
     bool saves_slowly;  /* much more so than we do, according to its last offer to join */
+    bool allows_deferral; /* of expiration */
     uint64_t id;        /* its incarnation; 0 = none */
     uint64_t join;      /* the incarnation with which it wants to join; 0 = none */
     uint64_t relayed;   /* a retired incarnation to name in the answer to its handshake; 0 = none */
@@ -104,6 +106,9 @@ struct strong_term {
         int64_t lacks;          /* the end of a write that no member has yet; 0 = none */
         msec_t since, took_ms;  /* The second is how long the fastest member needed for the previous one. */
     } lead;
+    struct {
+        bool is_on, is_told;
+    } deferral;                 /* of expiration */
     msec_t stalled_told_at;
     msec_t review_at;           /* the next review of the witnesses */
 };
@@ -125,6 +130,11 @@ struct strong_link {
     msec_t leaving_since;       /* the master has asked this member to leave; 0 = it has not */
     int64_t asked_at;           /* the offset of that request */
     int64_t leave_after;        /* no held output depends on a later offset; 0 = not known yet */
+    struct {
+        int heartbeats_left;    /* until the master's announcement lapses; 0 = expiration is not deferred */
+        bool has_readers;       /* a read has had to wait since that announcement */
+        bool has_allowed;       /* what we have last told the master */
+    } deferral;
 };
 
 struct heard_witness {
@@ -308,6 +318,13 @@ void pace_heard_save_time(struct repl *, struct replica *, msec_t ms); /* with e
 void pace_heard_leave(struct repl *);
 void pace_leave_if_drained(struct repl *);          /* before a line of the stream takes effect */
 void pace_measure_again(struct repl *);
+
+/* ---- strong_expiry.c ---- */
+void deferral_tell(struct repl *, bool repeats);       /* appends the announcement if expiration is deferred */
+void deferral_heard(struct repl *);
+void deferral_heard_heartbeat(struct repl *);
+bool deferral_must_object(const struct repl *);        /* An acknowledgment is due for that reason. */
+int deferral_ack(struct repl *, struct bytes argv[2]); /* like member_ack */
 
 /* ---- strong_resume.c ---- */
 /* Returns true if this node must retire in favor of a full member whose doubt is `other`. */

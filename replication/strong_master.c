@@ -348,6 +348,7 @@ static void send_heartbeat(struct repl *r)
     for (int i = 0; i < t->followers_n; i++)
         if (t->followers[i].votes.asked)
             term_append_line(r, arena_printf(&r->arena, STRONG_LINE_PREFIX "renew:%" PRIx64, t->followers[i].id));
+    deferral_tell(r, true);
     term_append_line(r, arena_printf(&r->arena, STRONG_LINE_PREFIX "heartbeat:%lld%s%s", (long long)s->commit,
                                      s->map_line.n ? ":" : "", s->map_line.n ? buf_cstr(&s->map_line) : ""));
     t->heartbeat_end = history_offset(r);
@@ -831,7 +832,7 @@ static void hear_member(struct repl *r, struct replica *p, uint64_t id, int64_t 
     advance_commit(r);
 }
 
-/* REPLCONF ACK <offset> ... [RETIRED <text>] [MEMBER <incarnation> | JOIN <incarnation> [SAVETIME <ms>]] */
+/* REPLCONF ACK <offset> ... [RETIRED <text>] [MEMBER <incarnation> [DEFER 0|1] | JOIN <incarnation> [SAVETIME <ms>]] */
 void term_heard_ack(struct repl *r, struct replica *p, int64_t offset, const struct repl_command *c)
 {
     if (!r->strong.on && !p->strong.enabled)
@@ -847,6 +848,8 @@ void term_heard_ack(struct repl *r, struct replica *p, int64_t offset, const str
             p->strong.join = id;
             p->strong.enabled = true;
             p->strong.acked = false;
+        } else if (bytes_is(c->argv[i], "defer")) {
+            p->strong.allows_deferral = bytes_is(value, "1");
         } else if (bytes_is(c->argv[i], "savetime")) {
             (void)field_take_number(&value, 0, INT32_MAX, &save_ms);
         } else if (bytes_is(c->argv[i], "retired")) {
@@ -887,6 +890,7 @@ void term_settle(struct repl *r)
     track_writes(r);
     watch_followers(r);
     tell_stalled(r);
+    deferral_tell(r, false);
     propose(r);
     if (r->env.now >= heartbeat_due(r)) {
         send_heartbeat(r);

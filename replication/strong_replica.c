@@ -308,6 +308,7 @@ void member_applied(struct repl *r, struct bytes line)
         (void)field_take(&line, ':');
         strong_set_map_line(r, field_take(&line, ':'));
         apply_heartbeat(r);
+        deferral_heard_heartbeat(r);
         s->author_stalled = s->link.stalled = false;
     } else if (bytes_is(kind, "members")) {
         apply_membership(r, line);
@@ -315,6 +316,8 @@ void member_applied(struct repl *r, struct bytes line)
     } else if (bytes_is(kind, "map")) {
         strong_set_map_line(r, field_take(&line, ':'));
         r->quiet_from = history_offset(r);
+    } else if (bytes_is(kind, "deferred")) {
+        deferral_heard(r);
     } else if (bytes_is(kind, "leave")) {
         if (s->id && field_take_id(&line, &id) && id == s->id)
             pace_heard_leave(r);
@@ -363,7 +366,7 @@ bool repl_strong_withholds_acks(const struct repl *r)
 bool member_ack_due(const struct repl *r)
 {
     const struct strong_link *l = &r->strong.link;
-    if (may_acknowledge(r) && (l->acked < r->quiet_from || l->acked < l->ack_needed))
+    if (may_acknowledge(r) && (l->acked < r->quiet_from || l->acked < l->ack_needed || deferral_must_object(r)))
         return true;
     return wants_to_join(r) || must_tell_retired(r);
 }
@@ -384,7 +387,9 @@ int member_ack(struct repl *r, struct bytes argv[6])
         return n;
     argv[n++] = s->id ? BYTES("MEMBER") : BYTES("JOIN");
     argv[n++] = arena_printf(&r->arena, "%" PRIx64, s->id ? s->id : s->link.join);
-    if (!s->id && store_slow_save_ms(r)) {
+    if (s->id) {
+        n += deferral_ack(r, argv + n);
+    } else if (store_slow_save_ms(r)) {
         argv[n++] = BYTES("SAVETIME");
         argv[n++] = arena_printf(&r->arena, "%lld", (long long)store_slow_save_ms(r));
     }

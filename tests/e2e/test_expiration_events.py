@@ -1,9 +1,16 @@
 """Many keys expire at once while a subscriber listens to their events."""
 
+import concurrent.futures
+import contextlib
+
 import pytest
 
-from gateway_harness import gateway_cluster
-from harness import pass_time, wait_until
+import releases
+from gateway_harness import GatewayCluster, gateway_cluster
+from harness import Closed, encode, pass_time, wait_until
+from replication_harness import Redis, of_master
+from strong_harness import STRONG, start_shard, stopped, wait_serving
+from test_strong_default import DURABLE, ensure, started, wait_shard
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 
@@ -25,11 +32,11 @@ def subscribe(c):
     return c
 
 
-def read_slowly(subscriber):
-    for i in range(KEYS):
+def read_slowly(subscriber, events=KEYS, pause=0.01):
+    for i in range(events):
         assert subscriber.read_frame().startswith(b"*3\r\n$7\r\nmessage\r\n")
         if i % 100 == 0:
-            pass_time(0.01)
+            pass_time(pause)
 
 
 def test_a_subscriber_that_reads_gets_every_event(start):
@@ -51,3 +58,78 @@ def test_a_stalled_subscriber_does_not_stop_expiration(start):
         expire_at_once(server)
         wait_until(lambda: server.info("stats")["expired_keys"] == str(KEYS), 8)    # Single batches would take 9 seconds.
         assert server.info("stats")["client_output_buffer_limit_disconnections"] == "1"
+
+
+# ---- Strong mode ----
+
+TIMEOUT_MS = 10000      # A heartbeat takes a tenth of this, and a lease needs three.
+SOME = 5000
+NAMES = ["{b}9%s%d" % ("k" * NAME_BYTES, i + 1) for i in range(100)]
+
+
+def expired(server):
+    return int(server.info("stats")["expired_keys"])
+
+
+@pytest.mark.parametrize("port", ["master", "gateway_of_master", "gateway_of_replica"])
+def test_a_subscriber_of_a_new_cluster_gets_every_event(port):
+    with started(3, [*DURABLE, *ARGS, "--strong-timeout", TIMEOUT_MS, "--cluster-node-timeout", 30000], kind=GatewayCluster) as cluster:
+        ensure(cluster.nodes)
+        master, replica, _ = wait_shard(cluster.nodes)
+        connect = {"master": master.raw, "gateway_of_master": master.gateway, "gateway_of_replica": replica.gateway}[port]
+        with subscribe(connect(rcvbuf=1 << 16)) as subscriber:
+            expire_at_once(master)
+            read_slowly(subscriber)
+
+
+@contextlib.contextmanager
+def slowed_shard(start):
+    """The keys have expired before the replica's lease began, and the subscriber has read SOME of their events."""
+    master, replica = start_shard(start, timeout_ms=TIMEOUT_MS, args=ARGS)
+    with master.raw() as c:
+        assert c.cmd("SET", "kept", 1, "EX", 3600) == b"OK"
+    with subscribe(master.raw(rcvbuf=1 << 16)) as subscriber:
+        expire_at_once(master)
+        read_slowly(subscriber, SOME, pause=0.07)
+        assert expired(master) < KEYS
+        yield master, replica, subscriber
+
+
+def test_the_master_and_reads_of_live_keys_keep_the_slowdown(start):
+    with slowed_shard(start) as (master, replica, subscriber), master.raw() as m, replica.raw() as r:
+        m.send(b"".join(encode(request) for request in [
+            ["GET", NAMES[0]], ["EXISTS", *NAMES[1:10]], ["EVAL", "return redis.call('EXISTS', unpack(KEYS))", 20, *NAMES[10:30]],
+            ["KEYS", "kep*"], ["SCAN", 0, "MATCH", "{b}*", "COUNT", 100], ["DBSIZE"]]))
+        r.send(encode(["GET", "kept"]))
+        read_slowly(subscriber, KEYS - SOME)
+        assert [m.read(), m.read(), m.read(), m.read(), m.read()[1], r.read()] == [None, 0, 0, [b"kept"], [], b"1"]
+        assert m.read() > 1, "DBSIZE deletes nothing"
+
+
+def test_a_read_of_expired_keys_on_a_replica_ends_the_slowdown_and_finds_none(start):
+    with slowed_shard(start) as (master, replica, subscriber), replica.raw(timeout=60) as named, replica.raw(timeout=60) as scan:
+        named.send(encode(["EXISTS", *NAMES]))
+        scan.send(encode(["DBSIZE"]))
+        with pytest.raises(Closed):
+            read_slowly(subscriber, KEYS - SOME, pause=0.07)
+        assert [named.read(), scan.read()] == [0, 1]
+
+
+def test_a_subscriber_that_waits_for_a_commit_is_not_stalled(start):
+    with slowed_shard(start) as (master, replica, subscriber), concurrent.futures.ThreadPoolExecutor() as pool:
+        with stopped(replica):
+            reading = pool.submit(read_slowly, subscriber, KEYS - SOME)
+            pass_time(2.5)
+        reading.result()
+
+
+@releases.needs(releases.LATEST)
+def test_a_member_that_would_show_the_keys_prevents_the_slowdown(start):
+    master, = start_shard(start, replicas=0, timeout_ms=TIMEOUT_MS, args=ARGS)
+    replica = Redis([*STRONG, "--strong-timeout", TIMEOUT_MS, *of_master(master.port)], program=releases.program(releases.LATEST)).start()
+    with contextlib.ExitStack() as stack, subscribe(master.raw(rcvbuf=1 << 16)) as subscriber:
+        stack.callback(replica.finish)
+        wait_serving(master, replica)
+        expire_at_once(master)
+        with pytest.raises(Closed):
+            read_slowly(subscriber, pause=0.07)

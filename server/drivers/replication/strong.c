@@ -6,6 +6,7 @@
 #include "cluster/contact.h"
 #include "common/memory/alloc.h"
 #include "common/log.h"
+#include "replication/strong_expiry.h"
 #include "server/base/config.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -18,6 +19,7 @@
 #include "server/drivers/replication/replication_inner.h"
 #include "server/drivers/replication/strong_file.h"
 #include "server/request/dispatch.h"
+#include "server/request/gates.h"
 #include "server/request/propagate.h"
 #include "server/request/published.h"
 
@@ -205,8 +207,26 @@ static void resume_expired_reads(struct strong_driver *s)
         return;
     s->resumed_offset = repl_offset(machine_of(s));
     msec_t age = replication_now(replication_of(s)) - repl_strong_current_at(machine_of(s));
-    ks_set_undecided_from(node_keyspace(s->node), io_now_wall(node_io(s->node)) / 1000 - age);
+    msec_t from = repl_is_expiration_deferred(machine_of(s)) ? 0 : (io_now_wall(node_io(s->node)) / 1000) - age;
+    ks_set_undecided_from(node_keyspace(s->node), from);
     dispatch_shard_changed(node_dispatch(s->node));
+}
+
+static void report_waiting_reads(struct strong_driver *s)
+{
+    struct replication *r = replication_of(s);
+    if ((node_gates(s->node) & GATE_EXPIRY) && gate_has_waiting_requests(s->node) && repl_note_waiting_read(r->machine))
+        repl_heard_kind(r, REPL_TICK);
+}
+
+bool strong_driver_may_defer_expiration(const struct strong_driver *s)
+{
+    return repl_may_defer_expiration(machine_of(s));
+}
+
+void strong_driver_set_expiration_deferred(struct strong_driver *s, bool is_deferred)
+{
+    repl_set_expiration_deferred(replication_of(s)->machine, is_deferred);
 }
 
 /* ---- steps of the machine ---- */
@@ -350,6 +370,7 @@ usec_t strong_driver_before_wait(struct strong_driver *s)
         repeat_rewrite(s);
     upstream_tell_applied(r);
     refresh_expiry_gate(s);
+    report_waiting_reads(s);
     if (s->fenced && !repl_strong_fence(r->machine).serving)
         close_held(s, state_without_clock(s), "this node cannot serve data");
     msec_t next = repl_next_tick(r); /* it may have changed since replication_before_wait */

@@ -1,5 +1,6 @@
 /* The protocol of strong mode, on whole shards (shard.h). tests/sim explores random schedules. */
 #include "replication/inner.h"
+#include "replication/strong_expiry.h"
 #include "replication/strong_inner.h"
 #include "tests/unit/replication/shard.h"
 
@@ -10,6 +11,7 @@ TestSuite(copies, .init = shard_init, .fini = shard_done);
 TestSuite(restart, .init = shard_init, .fini = shard_done);
 TestSuite(witnesses, .init = shard_init, .fini = shard_done);
 TestSuite(operator, .init = shard_init, .fini = shard_done);
+TestSuite(deferral, .init = shard_init, .fini = shard_done);
 
 /* ---- founding ---- */
 
@@ -1515,4 +1517,31 @@ Test(operator, a_reset_replica_becomes_a_new_master)
     event(b, REPL_FOLLOW, 0);
     is_in(b, "founding");
     cr_assert_eq(b->file.n, 0);
+}
+
+/* ---- deferred expiration ---- */
+
+Test(deferral, a_waiting_read_withdraws_the_permission_until_the_master_has_caught_up)
+{
+    found(3, 3);
+    cr_assert_not(repl_note_waiting_read(b->r), "nothing is deferred yet");
+    repl_set_expiration_deferred(a->r, true);
+    event(a, REPL_TICK, 0);
+    run(0);
+    cr_assert(repl_is_expiration_deferred(b->r) && repl_is_expiration_deferred(c->r));
+    run(3 * TIMEOUT);
+    cr_assert(repl_may_defer_expiration(a->r));
+
+    cr_assert(repl_note_waiting_read(b->r));
+    event(b, REPL_TICK, 0);
+    run(0);
+    cr_assert_not(repl_may_defer_expiration(a->r));
+    run(3 * TIMEOUT);
+    cr_assert(repl_is_expiration_deferred(b->r));
+    cr_assert_not(repl_may_defer_expiration(a->r));
+
+    repl_set_expiration_deferred(a->r, false);
+    run(TIMEOUT);
+    cr_assert_not(repl_is_expiration_deferred(b->r));
+    cr_assert(repl_may_defer_expiration(a->r));
 }
