@@ -94,6 +94,7 @@ struct dispatch {
     struct list unserved; /* clients that wait until this node can serve: see gate_awaits_shard */
     struct list publishers, served_publishers; /* clients that wait for a first, and for a further share of a link */
     struct shares shares;
+    struct list *awaiting_counts; /* see publishers_await_counts */
     struct guard *guard;
     void (*direct_handler)(struct call *);
     struct slot_locks *locks; /* NULL unless this node takes part in a transaction across shards */

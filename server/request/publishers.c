@@ -100,3 +100,8 @@ void publishers_charge(struct dispatch *d, size_t bytes)
     const struct client *actor = dispatch_actor(d);
     shares_charge(&d->shares, actor ? actor->id : 0, bytes);
 }
+
+void publishers_await_counts(struct dispatch *d, struct list *queue)
+{
+    d->awaiting_counts = queue;
+}

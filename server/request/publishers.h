@@ -4,6 +4,7 @@
 #include <stddef.h>
 
 struct dispatch;
+struct list;
 
 /* Which requests wait. Each level includes the previous ones. */
 enum publish_pressure {
@@ -17,3 +18,6 @@ enum publish_pressure {
 void publishers_set_pressure(struct dispatch *, enum publish_pressure, size_t reserve);
 void publishers_begin_round(struct dispatch *);        /* The links have made up for the previous one. */
 void publishers_charge(struct dispatch *, size_t bytes); /* The running request has published a message. */
+
+/* While this node may lack changes of other gateways' subscriptions, SPUBLISH waits in this queue. NULL ends that. */
+void publishers_await_counts(struct dispatch *, struct list *queue);

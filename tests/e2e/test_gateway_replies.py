@@ -180,6 +180,14 @@ def rarely_reach(node, c, requests):
 CHURN = [["SUBSCRIBE", "churn"], ["UNSUBSCRIBE", "churn"]]
 
 
+def churn(subscriber):
+    """Afterward, the subscriber's gateway defers its changes, unless the host is overloaded."""
+    end = time.monotonic() + 1.2    # No permission is granted for a second after a count.
+    while time.monotonic() < end:
+        pipeline(subscriber, CHURN * 20)
+        time.sleep(0.005)
+
+
 @pytest.mark.parametrize("requests", [
     [["INFO", "clients"]], [["SCRIPT", "LOAD", "return 2"]], CHURN, [["SSUBSCRIBE", "c"], ["SUNSUBSCRIBE"]],
     [["CLIENT", "TRACKING", "ON"], ["CLIENT", "TRACKING", "OFF"]]], ids=lambda requests: " ".join(requests[0][:2])[:20])
@@ -250,6 +258,22 @@ def test_a_message_counts_the_newest_of_frequently_changing_subscriptions(curren
         assert subscriber.read()[2] == b"m" and subscriber.cmd("UNSUBSCRIBE")[2] == 0
         return count == 1
     eventually_exact(counts_it)
+
+
+@pytest.mark.parametrize("port", ["gateway", "raw"])
+def test_a_shard_message_does_not_count_a_subscriber_whose_leaving_was_deferred(current, connect, port):
+    master, replica = current
+    subscriber = connect(replica)
+
+    def counts_nobody(n):
+        churn(subscriber)
+        counts = []
+        for channel in f"{n}a", f"{n}b", f"{n}c":
+            assert pipeline(subscriber, [*CHURN * 20, ["SSUBSCRIBE", channel], ["SUNSUBSCRIBE"]])[-1][2] == 0
+            counts.append(publisher.cmd("SPUBLISH", channel, "m"))
+        return counts == [0, 0, 0]
+    with getattr(master, port)() as publisher:
+        eventually_exact(counts_nobody)
 
 
 def test_a_master_publishes_although_a_replica_has_frozen_with_deferred_subscriptions(current, connect):
@@ -342,6 +366,24 @@ def test_a_shard_message_on_its_own_master_keeps_its_place_among_other_messages(
                 publisher.cmd(*first, 1)
                 publisher.cmd(*second, 2)
             assert [m for m in [subscriber.read()[2] for _ in range(3)] if m != b"other"] == [b"1", b"2"]
+
+
+@pytest.mark.parametrize("first, second", list(itertools.permutations(["PUBLISH", "SPUBLISH"])))
+def test_messages_keep_their_order_if_a_replica_stalls_with_a_deferred_subscription(connect, first, second):
+    with one_shard() as (master, replica):
+        subscriber, publisher = connect(replica), connect(master)
+        assert subscriber.cmd("SSUBSCRIBE", "c")[2] == 1
+        for _ in range(2):
+            churn(subscriber)
+            assert pipeline(subscriber, [*CHURN * 20, ["SUBSCRIBE", "c"]])[-1][1] == b"c"
+            with frozen(replica):
+                time.sleep(0.02)
+                if second == "PUBLISH":
+                    master.cmd("PUBLISH", "other", "m")     # The stalled node then reads the bus first.
+                publisher.cmd(first, "c", 1)
+                publisher.cmd(second, "c", 2)
+            assert [subscriber.read()[2] for _ in range(2)] == [b"1", b"2"]
+            assert subscriber.cmd("UNSUBSCRIBE")[0] == b"unsubscribe"
 
 
 def test_a_slow_command_and_a_handover_keep_the_order_and_the_subscribers_in_strong_mode(connect):

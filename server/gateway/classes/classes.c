@@ -59,6 +59,7 @@ struct gateway_classes *classes_new(struct node *node)
     list_init(&all->awaiting);
     list_init(&all->early);
     list_init(&all->deferring);
+    list_init(&all->outdated);
     list_init(&all->awaiting_counts);
     list_init(&all->blocked_paths);
     list_init(&all->withheld);
@@ -108,14 +109,19 @@ static bool may_pass_turns(struct node *node)
     return blocked_any_passed(node_blocked(node)) && !dispatch_holds_writes(d) && !dispatch_is_busy(d);
 }
 
+static bool must_recall(const struct gateway_classes *all)
+{
+    return !list_empty(&all->awaiting_counts) && !all->has_recalled;
+}
+
 usec_t classes_deadline(const struct gateway_classes *all)
 {
-    if (all->slots_changed || all->mirrors_due || all->fanouts_due)
+    if (all->slots_changed || all->mirrors_due || all->fanouts_due || must_recall(all))
         return 0;
     if (blocked_any_ready(all->node) || may_pass_turns(all->node))
         return 0;
     bool has_requests = !list_empty(&all->fanouts) || all->deliveries_n || all->reports_in_flight ||
-                        !list_empty(&all->spares) || !list_empty(&all->awaiting_counts) || all->queued_bytes;
+                        !list_empty(&all->spares) || all->has_recalled || all->queued_bytes;
     return has_requests || blocked_turn_guard(all->node) || all->mirror_client ? all->tick_at : INT64_MAX;
 }
 
@@ -171,6 +177,8 @@ void classes_execute(struct gateway_classes *all)
         tick(all);
     if (all->fanouts_due)
         fanouts_tick(all);
+    if (must_recall(all))
+        deferrals_recall(all);
     if (all->mirrors_n)
         mirrors_watch(all);
     if (all->mirrors_due)

@@ -9,16 +9,18 @@
 #include "server/gateway/classes/reports.h"
 #include "server/gateway/inner.h"
 #include "server/request/dispatch.h"
+#include "server/request/publishers.h"
 
 void deferral_grant(struct client *session, uint64_t request)
 {
     struct gateway_classes *all = node_classes(session->node);
     struct class_state *s = class_state(session);
-    if (classes_now(all->node) < all->counts_until || !list_empty(&all->awaiting_counts))
+    if (classes_now(all->node) < all->counts_until || all->has_recalled)
         return;
     list_remove(&s->in_deferring);
     list_push_back(&all->deferring, &s->in_deferring);
     node_gateway(all->node)->watches_counts = true;
+    publishers_await_counts(node_dispatch(all->node), &all->awaiting_counts);
     mirror_session_push(session, MIRROR_PUSH_DEFER, request);
 }
 
@@ -26,8 +28,11 @@ void deferral_end(struct client *session)
 {
     struct gateway_classes *all = node_classes(session->node);
     list_remove(&class_state(session)->in_deferring);
-    if (list_empty(&all->deferring))
-        wait_end_queue(&all->awaiting_counts);
+    if (!list_empty(&all->deferring))
+        return;
+    all->has_recalled = false;
+    publishers_await_counts(node_dispatch(all->node), NULL);
+    wait_end_queue(&all->awaiting_counts);
 }
 
 static bool may_count(void *unused, const struct command_entry *cmd, int argc, const struct bytes *argv)
@@ -43,13 +48,16 @@ bool gateway_awaits_counts(struct client *c, const struct command_entry *cmd)
     all->counts_until = classes_now(all->node) + DEFERRAL_PAUSE_US;
     if (list_empty(&all->deferring) || dispatch_is_busy(node_dispatch(all->node)))
         return false;
-    if (list_empty(&all->awaiting_counts)) {
-        all->recalled_at = classes_running_us(all);
-        LIST_EACH(&all->deferring, at)
-            mirror_session_push(LIST_ITEM(at, struct class_state, in_deferring)->client, MIRROR_PUSH_DEFER, 0);
-    }
     wait_yield(c, &all->awaiting_counts);
     return true;
+}
+
+void deferrals_recall(struct gateway_classes *all)
+{
+    all->has_recalled = true;
+    all->recalled_at = classes_running_us(all);
+    LIST_EACH(&all->deferring, at)
+        mirror_session_push(LIST_ITEM(at, struct class_state, in_deferring)->client, MIRROR_PUSH_DEFER, 0);
 }
 
 /* The request that has waited must not wait for the same node again, as for its subscribers or its scripts. */
@@ -58,12 +66,12 @@ static void give_up(struct client *session)
     if (mirrored_node(session))
         report_lagging(session, mirrored_node(session));
     deferral_end(session);
+    list_push_back(&node_classes(session->node)->outdated, &class_state(session)->in_deferring);
 }
 
 void deferrals_tick(struct gateway_classes *all)
 {
-    if (!list_empty(&all->awaiting_counts) &&
-        classes_running_us(all) - all->recalled_at >= (usec_t)REPLICA_PATIENCE_MS * 1000) {
+    if (all->has_recalled && classes_running_us(all) - all->recalled_at >= (usec_t)REPLICA_PATIENCE_MS * 1000) {
         LIST_EACH_SAFE(&all->deferring, at)
             give_up(LIST_ITEM(at, struct class_state, in_deferring)->client);
     }

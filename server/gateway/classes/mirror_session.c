@@ -74,7 +74,7 @@ bool mirror_sessions_subscribe(struct node *node, const char *gateway)
 {
     struct relation_name *name = sessions_of(node, gateway);
     EACH_SESSION(name, at)
-        if (session_at(at)->flags & CLIENT_PUBSUB)
+        if ((session_at(at)->flags & CLIENT_PUBSUB) || list_linked(&class_state(session_at(at))->in_deferring))
             return true;
     return false;
 }

@@ -39,11 +39,18 @@ static bool is_unconfirmed(const struct gateway_classes *all, uint64_t origin, b
     return all->last_message[origin % PUBLISHER_PLACES][shard] > all->confirmed;
 }
 
+/* The bus also delivers a message to the subscribers that an outdated mirror lacks. */
+static bool may_reach_other_gateways(struct node *node, const struct message *m)
+{
+    return pubsub_remote_receivers(node_pubsub(node), m->channel, m->shard) ||
+           (!m->shard && !list_empty(&node_classes(node)->outdated));
+}
+
 static uint64_t send_message(struct node *node, uint64_t origin, const struct message *m)
 {
     struct pubsub *pubsub = node_pubsub(node);
     uint64_t remote = origin ? pubsub_remote_receivers(pubsub, m->channel, m->shard) : 0;
-    if (remote)
+    if (origin && may_reach_other_gateways(node, m))
         node_classes(node)->last_message[origin % PUBLISHER_PLACES][m->shard] = ++node_classes(node)->messages;
     uint64_t receivers = m->shard ? pubsub_publish_to_shard(pubsub, m->channel, m->text)
                                   : pubsub_publish(pubsub, m->channel, m->text, false) + remote;
@@ -116,7 +123,7 @@ static void outbox_send(struct outbox *o, struct node *node)
     bool used[2] = { false, false };
     LIST_EACH_SAFE(&o->messages, at) {
         struct message *m = LIST_ITEM(at, struct message, in_outbox);
-        used[m->shard] |= pubsub_remote_receivers(node_pubsub(node), m->channel, m->shard) > 0;
+        used[m->shard] |= may_reach_other_gateways(node, m);
         if (used[0] && used[1])
             break;
         (void)send_message(node, o->origin, m);
@@ -135,7 +142,7 @@ uint64_t gateway_publish(struct call *c, bool shard)
     const struct client *actor = dispatch_actor(node_dispatch(c->node));
     uint64_t origin = actor ? gateway_origin(actor) : 0;
     struct outbox *o = origin ? outbox_find(all, origin) : NULL;
-    if (!o && origin && is_unconfirmed(all, origin, !shard) && pubsub_remote_receivers(pubsub, m.channel, shard))
+    if (!o && origin && is_unconfirmed(all, origin, !shard) && may_reach_other_gateways(c->node, &m))
         o = outbox_new(all, origin);
     if (!o)
         return send_message(c->node, origin, &m);
