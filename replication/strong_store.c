@@ -53,10 +53,14 @@ msec_t store_expected_save_ms(const struct repl *r)
     return own > shared ? own : shared;
 }
 
+/* The election of a candidate may have been the first save since the disks became slow, so that no other node has
+ * reported one yet. The time that the cluster allows for the promotion already reflects it. */
 msec_t store_allowance_ms(const struct repl *r)
 {
     msec_t own = store_expected_save_ms(r), reported = if_slow(r, r->strong.store.reported);
-    return SAVES_PER_WAIT * (own > reported ? own : reported);
+    msec_t allowance = SAVES_PER_WAIT * (own > reported ? own : reported);
+    bool has_slow_election = r->strong.candidate && r->env.handover_ms > strong_timeout(r);
+    return !allowance && has_slow_election ? r->env.handover_ms : allowance;
 }
 
 /* ---- saving ---- */

@@ -35,7 +35,7 @@ struct node {
     bool cut;            /* its replication links deliver nothing */
     bool no_witnesses;   /* it cannot reach any witness */
     bool disk_full;
-    msec_t shared_save_ms;    /* as in struct repl_env */
+    msec_t shared_save_ms, handover_ms; /* as in struct repl_env */
     msec_t save_ms, saved_at; /* It is paused for this long in each save. */
 };
 
@@ -154,7 +154,7 @@ static inline void perform(struct node *n, const struct repl_action *act)
 static inline void step_once(struct node *n, struct repl_event e)
 {
     e.env = (struct repl_env){ .now = now, .stamp = now, .wall = 1700000000000 + now, .keys = (uint64_t)n->value,
-                               .save_ms = n->shared_save_ms };
+                               .save_ms = n->shared_save_ms, .handover_ms = n->handover_ms };
     repl_step(n->r, &e, &n->actions);
     for (size_t i = 0; i < n->actions.n; i++)
         perform(n, &n->actions.v[i]);

@@ -606,11 +606,12 @@ Test(commit, with_slow_disks_everywhere_a_member_may_be_silent_for_four_saves_bu
     cr_assert_eq(view(a).drops, 1);
 }
 
-Test(failover, with_slow_disks_the_question_to_the_witnesses_waits_for_no_save)
+static void expect_question_before_save(msec_t shared_save_ms, msec_t handover_ms)
 {
     found(2, 3);
     crash(a);
-    b->shared_save_ms = 2500;
+    b->shared_save_ms = shared_save_ms;
+    b->handover_ms = handover_ms;
     b->no_witnesses = true;
     int saves = b->saves;
     command(b, "REPLICAOF NO ONE");
@@ -618,6 +619,16 @@ Test(failover, with_slow_disks_the_question_to_the_witnesses_waits_for_no_save)
     cr_assert_eq(b->saves, saves);
     run((msec_t)10 * TIMEOUT);
     contains(buf_cstr(&b->file), "contested");
+}
+
+Test(failover, with_slow_disks_the_question_to_the_witnesses_waits_for_no_save)
+{
+    expect_question_before_save(2500, 0);
+}
+
+Test(failover, the_question_waits_for_no_save_if_only_the_election_has_shown_that_the_disk_is_slow)
+{
+    expect_question_before_save(0, 2400);
 }
 
 Test(commit, one_hang_of_a_disk_delays_a_drop_by_at_most_eight_timeouts)
