@@ -9,7 +9,7 @@
  *     -DFAULTS=3                                                        64,402   106,638
  *     -DFAULTS=2 -DASYNC       722,341    150,537    97,845   261,694                      7,243    316,438   738,981
  * With -DFAULTS=2, case 10 has 124,519 states, and case 11 has 62,885.
- * With power failures (-DPOWER=7), tests/model/run lists the searches. The largest has 148,434 states.
+ * With power failures (-DPOWER=7), tests/model/run lists the searches. That of case 4 has 155,707 states.
  *
  * Planted bugs (-DBUG=n -DFAULTS=1), with the case that finds each and the property that fails:
  *      1  The home's requests bypass the fence.                       1  ISOLATED
