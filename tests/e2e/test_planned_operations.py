@@ -129,6 +129,9 @@ def stale_cluster_client(nodes):
 def test_changing_settings_and_handing_over_disconnect_nobody(d):
     with d.applications(replicas=2) as clients:
         d.slots("config", "set", "maxmemory", "1gb")
+        d.slots("config", "diff")
+        d.slots("config", "reset", "maxmemory")
+        d.slots("config", "save")
         d.slots("acl", "setuser", "reports", "on", ">secret", "~*", "+@read")
         slots("ensure", ",".join(addresses(d.members)))
         assert d.master().cmd("FUNCTION", "LOAD", "REPLACE", LIBRARY) == b"reports"
@@ -213,6 +216,7 @@ class TwoShards:
         with self.uneven():
             d.slots("config", "set", "cluster-auto-balance-by", "keys", "cluster-auto-balance-interval", 100,
                     "cluster-auto-balance-cooldown", 0, "cluster-auto-balance", "yes")
+        assert self.first.cmd("CLUSTER", "BALANCE", "CANCEL") == b"OK"
         d.slots("config", "set", "cluster-auto-balance", "no")
 
     def interrupt_a_migration(self):
@@ -253,7 +257,8 @@ def test_draining_a_former_master_that_has_clients(d):
 def test_replacing_all_hosts(d):
     old, new = d.members, d.spares
     with d.applications(replicas=2):
-        d.slots("add", *addresses(new), "--replica-of", d.master().address)
+        d.slots("add", new[0].address, "--replica-of", "auto")
+        d.slots("add", *addresses(new[1:]), "--replica-of", d.master().address)
         warning = WARNING + d.master().address
         assert warning in d.slots("remove", *addresses(old), "--dry-run")
         d.members, d.spares = new, old
