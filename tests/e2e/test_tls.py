@@ -1,7 +1,6 @@
 """TLS for clients. The expected messages were observed on redis-server 7.0 and 7.2."""
 
 import contextlib
-import os
 import pathlib
 import random
 import re
@@ -102,8 +101,9 @@ def test_info(secure):
         assert int(secure.info("tls")["tls_handshakes"]) > int(info["tls_handshakes"])
 
 
-@pytest.mark.skipif("OURO_LANES" in os.environ, reason="each I/O thread adds a cache to the figures of the allocator")
-def test_memory_of_connections_is_counted(secure):
+def test_memory_of_connections_is_counted(start):
+    """The allocator counts the free blocks in the cache of each thread, so earlier traffic would hide new allocations."""
+    secure = start_tls(start)
     before = secure.info("memory")
     clients = [TlsRaw(secure.tls_port) for _ in range(100)]
     after = secure.info("memory")
