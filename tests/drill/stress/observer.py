@@ -17,7 +17,8 @@ from resp import Connection, Error
 SETTINGS = [subject for subject in FIRST_VALUES if subject != "user"]
 QUESTIONS = [("INFO",), ("CLUSTER", "NODES"), ("CONFIG", "GET", *SETTINGS), ("ACL", "GETUSER", ROTATED_USER)]
 MEMORY_FIELDS = ["used_memory", "used_memory_dataset", "mem_clients_normal", "mem_cluster_links", "mem_not_counted_for_evict"]
-LOGGED_FIELDS = ["role", "master_repl_offset", "master_link_status", "connected_clients", "aof_last_write_status", *MEMORY_FIELDS]
+LOGGED_FIELDS = ["role", "master_repl_offset", "master_link_status", "connected_clients", "io_threaded_handovers", "aof_last_write_status",
+                 *MEMORY_FIELDS]
 # The shortest timeout of the deployment is HAProxy's: three checks of one second. A process is starved if it spends half of
 # that time waiting for a CPU.
 WINDOW_SECONDS, STARVED_SECONDS = 3, 1.5
