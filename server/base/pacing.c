@@ -66,6 +66,8 @@ static usec_t earned(const struct pacing_turn *t)
     /* Free iterations could not pay the larger share, so it would delay replies on a node with time to spare. */
     usec_t factor = t->has_served && t->follows_served ? shares[t->kind].saturated_factor : 1;
     usec_t us = shorter(factor * t->elapsed_us / shares[t->kind].divisor, shares[t->kind].most_us);
+    if (t->kind == WORK_SYNC) /* Otherwise slow commands would leave it almost no time. */
+        us = longer(us, t->elapsed_us / shares[WORK_COPY].divisor);
     return split(us * t->effort, t->askers_of_kind);
 }
 

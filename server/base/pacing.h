@@ -29,7 +29,7 @@ enum work_kind {
     WORK_UPKEEP, /* It gets as much time as the requests, or twice that if none is free, up to 1 ms per iteration. */
     WORK_COPY,   /* A copy or a scan gets a third as much as the requests, which is a quarter of the time. */
     WORK_IMPORT, /* It gets as much as the requests, up to 10 ms, because writes queue behind it on another node. */
-    WORK_SYNC,   /* It gets as much as the requests, or eight times that, up to 5 ms, because their data is stale. */
+    WORK_SYNC,   /* It gets as much as the requests, or eight times that, up to 5 ms, but never less than a copy. */
     WORK_URGENT, /* It gets 1 ms in every iteration, because clients wait for it or have outrun it. */
     WORK_KINDS,
 };

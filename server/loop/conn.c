@@ -714,6 +714,11 @@ void conn_set_behind(struct conn *c, bool behind)
     finish(c);
 }
 
+void conn_unpace(struct conn *c)
+{
+    c->paced = 0;
+}
+
 void conn_send_first(struct conn *c, bool first)
 {
     if (first)

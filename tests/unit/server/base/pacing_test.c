@@ -116,6 +116,7 @@ Test(pacing, each_kind_of_work_gets_its_share_of_a_saturated_node)
         { { WORK_UPKEEP, 150, .free_turns = 1 }, 1 }, /* A single free iteration does not cancel the debt. */
         { { WORK_SYNC, 100 }, 8 },
         { { WORK_SYNC, 1000 }, 5 },
+        { { WORK_SYNC, 90000 }, 1.0 / 3 },
         { { WORK_COPY, 30 }, 1.0 / 3 },
         { { WORK_COPY, 90000 }, 1.0 / 3 },
         { { WORK_COPY, 30000, .free_turns = 50 }, 1.0 / 3 }, /* Free time counts toward the share. */
