@@ -77,10 +77,10 @@ def test_a_waiting_load_generator_causes_no_io_pressure(server, kernel, cgroup):
 
 
 def test_the_sleep_without_the_flag_does_not_depend_on_an_eventfd(server):
-    """Some kernels signal a ring's eventfd only after an RCU grace period, which would add 10 ms to each request. The one
-    eventfd of the server is for its threads."""
+    """Some kernels signal a ring's eventfd only after an RCU grace period, which would add 10 ms to each request. The loop
+    and each I/O thread have one eventfd, through which other threads wake them."""
     links = [name for name, _ in open_files(server.pid)]
-    assert links.count("anon_inode:[eventfd]") == 1
+    assert links.count("anon_inode:[eventfd]") == int(server.info("everything")["io_threads_usable"])
 
 
 def test_requests_threads_and_timers_end_the_sleep(server):

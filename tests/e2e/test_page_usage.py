@@ -43,7 +43,8 @@ def test_a_replica_shows_which_application_has_filled_the_shards(tab):  # noqa: 
                 assert cache.cmd("SET", i, "x" * 100000) == b"OK"
             tab.open(serve_page(replica) + "#usage")
             assert "The user cache accounts for 100%" in says(tab, "Database 2 holds 95% of the data")
-            assert [row[:1] + row[2:] for row in rows(tab, "Databases")] == [["2", "cache", "60", "0"], ["1", EVIL, "1", "0"]]
+            databases = [["2", "cache", "60", "0"], ["1", EVIL, "1", "0"]]  # The page omits a node that answers late.
+            wait_until(lambda: [row[:1] + row[2:] for row in rows(tab, "Databases")] == databases, 60)
             assert [row[1:3] + [row[3].startswith("none since")] for row in rows(tab, "Passwords") if row[0] == "cache"] == [
                 ["1", "1", False], ["2", "0", True]]
             assert "-secret" not in tab.run("document.body.innerText")
