@@ -257,7 +257,10 @@ def test_another_shard_reports_a_power_failure_during_an_overdue_sync(tmp_path):
         witness, stuck = cluster.nodes[:2]
 
         def has_noticed():
-            return "on another shard" in partial(witness)
+            text = partial(witness)
+            if any("is overdue" in node.output() for node in cluster.nodes if node is not stuck):
+                pytest.skip("the host has stalled another sync")
+            return "on another shard" in text
 
         def is_durable():
             return witness.disk.synced_size >= incremental_file(witness).stat().st_size
@@ -269,8 +272,6 @@ def test_another_shard_reports_a_power_failure_during_an_overdue_sync(tmp_path):
 
         hurry(witness)
         write_during_stall()
-        if any("is overdue" in node.output() for node in cluster.nodes if node is not stuck):
-            pytest.skip("the host has stalled another sync")
         wait_until(has_noticed, 30)
         stuck.disk.holds_fsync = False
         wait_until(lambda: not has_noticed(), 30)
@@ -351,6 +352,33 @@ def test_a_script_checks_its_databases_once_it_leaves_its_shard():
             for key in tag_of(0), key_on(0, shards=2):
                 assert c.cmd("EVAL", script, 1, key_on(1, shards=2), 1, key) == 1
                 assert "cluster-databases" in c.cmd("EVAL", script, 1, key_on(1, shards=2), 2, key)
+
+
+@pytest.mark.parametrize("program", [pytest.param(None, id="current"), releases.server(releases.LATEST)])
+@pytest.mark.parametrize("is_checked", [False, True], ids=["before the checks", "after the checks"])
+def test_a_script_with_deferred_database_checks_is_recovered(program, is_checked):
+    """The coordinator crashes while the script waits for the frozen node 2."""
+    script = "for db = 1, 2 do redis.call('SELECT', db) redis.call('INCR', KEYS[1]) end " \
+             "redis.call('SELECT', 0) for _, key in ipairs(ARGV) do redis.call('INCR', key) end"
+    keys = [*[key_on(0)] * is_checked, key_on(1, "marker"), key_on(2), tag_of(0)]
+    with gateway_cluster(aof=True, args=["--cluster-databases", 3, "--cluster-node-timeout", 60000]) as cluster:
+        for node in cluster.nodes:
+            node.config_set("gateway-sync-transactions", "yes")     # The latest release would reject the argument.
+        home = cluster.nodes[1]
+        with home.gateway() as c, frozen(cluster.nodes[2]):
+            c.send(encode(["EVAL", script, 1, key_on(1), *keys]))
+            wait_until(lambda: home.cmd("DBSIZE"), 30)
+            assert home.cmd("PING") == b"PONG"      # The append-only file has been written since.
+            kill(home)
+        home.program, home.may_die = program, False
+        home.args += [] if program else ["--gateway-sync-transactions", "yes"]
+        home.start()
+        assert balances(cluster)
+        with home.gateway(timeout=60) as c:
+            wait_until(lambda: c.cmd("MGET", *keys) == [b"1"] * len(keys), 60)
+            for db in 1, 2:
+                assert c.cmd("SELECT", db) == b"OK" and c.cmd("GET", key_on(1)) == b"1"
+        assert total(cluster, "gateway_broken_transactions") == 0
 
 
 def test_a_write_across_shards_waits_even_in_a_pipeline(cluster):
@@ -437,7 +465,8 @@ def test_a_blocked_client_waits_only_for_the_keys_of_its_command(cluster):
             assert pusher.cmd("RPUSH", queue, "c", "d") == 2
             assert node.cmd("PING") == b"PONG" and not has_reply(direct) and not has_reply(behind)
         assert [direct.read(), behind.read()[1]] == [b"c", b"d"]
-        assert pusher.cmd("LRANGE", locked, -2, -1) == [b"second", b"c"]
+        # A coordinator that has been frozen for long releases its locks and tries again, so either push can be first.
+        assert sorted(pusher.cmd("LRANGE", locked, -2, -1)) == [b"c", b"second"]
 
 
 @pytest.mark.parametrize("owner", [0, 1], ids=["slot 0", "the slot of its coordinator"])
