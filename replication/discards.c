@@ -34,6 +34,8 @@ struct repl_discards repl_discards(const struct repl *r)
     int64_t shared = fork_offset(&report->lineage, &ours);
     if (shared < 0)
         return all;
+    if (r->strong.unwritten_from && shared + 1 >= r->strong.unwritten_from)
+        return nothing; /* A master in doubt appends lines of the protocol, but no write of a client. */
     int64_t bytes = history_offset(r) - shared;
     return (struct repl_discards){ REPL_DISCARDS_BRANCH, bytes > 0 ? bytes : 0 };
 }

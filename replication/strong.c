@@ -572,6 +572,8 @@ void strong_settle(struct repl *r)
         if (r->env.now >= s->tick_at)
             s->tick_at = r->env.now + sooner(strong_timeout(r) / 10, STRONG_ASK_MS);
     }
+    if (!s->refusal || repl_link_up(r))
+        s->unwritten_from = 0;
     store_flush(r);
 }
 

@@ -176,6 +176,7 @@ struct strong {
     int64_t doubt;              /* a reboot may have taken writes after this offset minus 1; 0 = it has them all */
     uint64_t era;               /* the last one in which the cluster has resumed the shard, or 0 */
     bool may_be_ahead;          /* the shard may have resumed without acknowledged writes that this node has */
+    int64_t unwritten_from;     /* the doubt at the start, until this node serves or follows a master; 0 = none */
     msec_t data_at;             /* Unix time up to which this node has its shard's writes; 0 = unknown */
     struct strong_resumption resumed;
     bool confirmed;             /* a master has counted our acknowledgments, so the data files were written */

@@ -234,6 +234,7 @@ static void restore(struct repl *r, const struct strong_file *f, const struct re
         s->retired = f->retired;
         s->contested = f->contested;
         s->confirmed = s->restarted = true;
+        s->unwritten_from = doubt;
         s->doubt = doubt;
         if (doubt)
             repl_trace(r, REPL_WARNING, STRONG_SAYS "the append-only file may lack its last writes, so this node "

@@ -131,6 +131,15 @@ def test_a_replica_that_boots_late_with_more_writes_keeps_them(tmp_path):
         assert not list(pathlib.Path(nodes[1].dir).glob("stray-keys-*"))
 
 
+def test_a_master_that_reboots_alone_keeps_no_copy_of_its_data(tmp_path):
+    with shard(3600) as nodes:
+        write(nodes)
+        power_failure(nodes[:1], [10], tmp_path)
+        restart(nodes[0])
+        assert wait_resumed(nodes).cmd("DBSIZE") == WRITES + 1
+        assert not list(pathlib.Path(nodes[0].dir).glob("stray-keys-*"))
+
+
 def stop_in_order(nodes):
     """The master stops last, as the only member, and has one more write than the replicas."""
     write(nodes)
