@@ -25,7 +25,7 @@ bool lanes_may_send(const struct io *); /* in this iteration */
 
 /* visits.c */
 bool visit_attend(struct conn *); /* for any connection; returns false if the backend must attend to it */
-/* These need a connection that is away. */
+/* These need a connection that is lent to a lane. */
 void visit_recall(struct conn *); /* may be repeated */
 bool visit_is_ending(const struct conn *);
 void visit_hold_replies(struct conn *); /* It has become a replica, so no client gets a reply until it is back. */

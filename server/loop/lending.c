@@ -50,7 +50,7 @@ static struct lending_step lend(const struct lending_period *p, unsigned clients
     return move(LENDING_LEND, (unsigned)(best - p->lanes), clients < best->room ? clients : best->room);
 }
 
-/* The clients of a saturated lane move to the loop if that has time. From there they can go on to another lane. */
+/* The clients of a saturated lane move to the loop if that has time. From there they can move to another lane. */
 static struct lending_step relieve(const struct lending_period *p)
 {
     unsigned busiest = 0;

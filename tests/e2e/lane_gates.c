@@ -1,4 +1,4 @@
-/* Lets a test decide the timing of the I/O threads. Each effect lasts while a file exists in the folder LANE_GATES:
+/* Lets a test decide the timing of the I/O threads. Each effect lasts while a file exists in the directory LANE_GATES:
  *
  *   stall       The first I/O thread does not return from its wait.
  *   head-start  The main thread pauses after it has woken an I/O thread, which then runs first.
