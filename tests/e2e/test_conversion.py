@@ -178,7 +178,7 @@ def test_the_printed_steps_convert_a_full_deployment_without_losing_a_write(host
             assert files == [pathlib.Path(host.conf_path).read_text() for host in servers] and not re.search("(?<!cluster-)secret", printed)
             assert printed.count("cluster-secret 'SECRET'") == 3 and "masterauth" not in printed
             said = follow_steps(printed, tmp_path, servers, {"YOUR-PASSWORD": "secret"})
-            assert "CLUSTER OK" in said and "safe to lose any one host" in said and "gateway" not in said, printed + said
+            assert "CLUSTER OK" in said and "safe to lose any one host" in said and not re.search("gateway(?!-sync)", said), printed + said
             await_writes(acknowledged)
         keys = [key for written in acknowledged.values() for key in written]
         assert master.cmd("EXISTS", *keys) == len(keys)

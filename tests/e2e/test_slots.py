@@ -222,7 +222,8 @@ class TestPlanAndRun:
         try:
             stops = 0
             for _ in range(4):
-                p = subprocess.Popen([TOOL, "run", str(plan), "--keys-per-second", "1000", "--batch", "20", "--json"],
+                rate = "1000" if stops else "50"    # The first signal must arrive in a pause, even on a slow host.
+                p = subprocess.Popen([TOOL, "run", str(plan), "--keys-per-second", rate, "--batch", "20", "--json"],
                                      stdout=subprocess.PIPE, text=True)
                 for line in iter(p.stdout.readline, ""):
                     if stops < 3 or json.loads(line)["slots_done"]:
