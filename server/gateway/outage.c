@@ -3,6 +3,7 @@
 
 #include "cluster/contact.h"
 #include "replication/strong.h"
+#include "server/base/options.h"
 #include "server/clients/wait.h"
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/observer.h"
@@ -27,11 +28,17 @@ static bool is_unreachable(struct gateway *g, const struct cluster_node *n, cons
     return cluster_driver_is_unheard(node_cluster(g->node), link);
 }
 
-/* The cluster does not know which replicas are members, but it can tell that too few are left. */
-static bool lacks_member(struct gateway *g, unsigned reachable_in_shard)
+/* The cluster does not know which replicas are members, but it can tell that too few are left.
+ *
+ * With the defaults of a new cluster, a replica that the witnesses can drop is like a slow command, because an
+ * asynchronous shard would have run the requests. An operator who has chosen `strong yes` may have a long timeout. */
+static bool lacks_member(struct gateway *g, unsigned reachable_in_shard, bool has_majority)
 {
     struct strong_view strong;
     repl_strong_view(replication_machine(node_replication(g->node)), gateway_now(g), &strong);
+    bool can_drop = has_majority && 2 * strong.witnesses_heard > strong.witnesses;
+    if (can_drop && node_options(g->node)->replication.strong_resume_after)
+        return false;
     return reachable_in_shard < (unsigned)(strong.members + strong.joining);
 }
 
@@ -58,9 +65,10 @@ static unsigned survey(struct gateway *g)
         if (n == myself.master)
             scopes |= OUTAGE_MEMBERS;
     }
-    if (unreachable_in_shard && lacks_member(g, in_shard - unreachable_in_shard))
+    bool has_majority = voters - unreachable_voters > voters / 2;
+    if (unreachable_in_shard && lacks_member(g, in_shard - unreachable_in_shard, has_majority))
         scopes |= OUTAGE_MEMBERS;
-    if (voters - unreachable_voters <= voters / 2)
+    if (!has_majority)
         scopes |= OUTAGE_MAJORITY;
     return scopes;
 }

@@ -3,12 +3,13 @@
 import contextlib
 import select
 import shutil
+import signal
 import socket
 import subprocess
 
 import pytest
 
-from gateway_harness import gateway_cluster, key_on
+from gateway_harness import gateway_cluster, key_on, wait_strong
 from harness import encode, pass_time, wait_until
 from strong_harness import kill
 from test_gateway_partitions import three_nodes
@@ -182,6 +183,27 @@ def test_a_commit_that_waits_for_a_dead_member_is_an_outage():
         with send_and_close(master.gateway(timeout=30), [["INCR", local], ["INCR", remote]]) as c:
             assert DROPPED.encode() in c.read_all()
         assert owner.cmd("GET", remote) is None
+
+
+def test_a_dead_member_that_the_default_drops_is_no_outage():
+    local, remote = key_on(0), key_on(1)
+    with gateway_cluster(strong=True, args=["--strong-resume-after", 30]) as cluster:
+        master, owner, _, replica, _, _ = cluster.nodes
+        kill(replica)
+        assert_all_answered(send_and_close(master.gateway(timeout=30), [["INCR", local], ["INCR", remote]]), 2)
+        assert owner.cmd("GET", remote) == b"1"
+
+
+def test_dead_members_that_the_default_cannot_drop_are_an_outage():
+    with three_nodes(60000, args=["--strong", "yes", "--strong-resume-after", 30]) as (_, (master, *replicas)):
+        wait_strong(master, *replicas)
+        for replica in replicas:
+            replica.send_signal(signal.SIGSTOP)     # Neither may witness the drop of the other.
+        for replica in replicas:
+            kill(replica)
+        wait_until(lambda: master.info("replication")["strong_lease_ms"] == "0", 30)
+        with send_and_close(master.gateway(timeout=30), [["INCR", "jobs"]] * 2) as c:
+            assert DROPPED.encode() in c.read_all()
 
 
 def test_a_stopped_node_does_not_make_a_slow_subscription_an_outage():
