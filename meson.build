@@ -1,5 +1,5 @@
 project('ouro', 'c',
-  version: '0.6.0',
+  version: '0.7.0',
   license: 'BSD-3-Clause',
   meson_version: '>=0.61',
   default_options: ['c_std=gnu17', 'warning_level=2', 'buildtype=release', 'b_lto=true', 'b_ndebug=false',
