@@ -362,7 +362,8 @@ def test_auto_forks_for_a_huge_value_if_the_copy_fits(server, maxmemory, found, 
     assert forks(server) == expected
 
 
-def test_the_writer_of_a_smaller_value_does_not_wait_for_a_larger_one(server):
+def test_the_writer_of_a_smaller_value_does_not_wait_for_a_larger_one(start):
+    server = start(env={"OURO_LANES": "off"})   # I/O threads can deliver the three requests in different iterations.
     add_large_zset(server, 200000)
     cmd(server, "ZRANGESTORE", "medium", "large", 0, 60000)
     cmd(server, "ZRANGESTORE", "modest", "large", 0, 10000)
