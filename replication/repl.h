@@ -105,6 +105,7 @@ struct repl_env {
     uint64_t keys;       /* in the data set: is there something to lose? */
     bool child_busy;     /* a child that is not ours runs (BGSAVE): START_SNAPSHOT must wait. When it ends: TICK */
     bool paused;         /* writes are paused (CLIENT PAUSE, manual failover): the stream must stand still too */
+    bool stream_waits;   /* a command of the master has arrived whole, but has to wait */
     bool writes_pending; /* a MIGRATE may still delete keys, so the offset is not final even during a pause */
     bool field_times;    /* hashes have fields that expire: no RDB version below 12 holds them */
     bool closed;         /* the cluster rejects data commands */

@@ -281,6 +281,7 @@ void link_stream(struct repl *r, struct bytes in)
     if (in.n == 0)
         return;
     l->unheard = false;
+    transfer_continued(r);
     backlog_append(&r->backlog, in);
     l->received_to += (int64_t)in.n;
     ASSERT(l->received_to == r->backlog.end);
@@ -366,7 +367,7 @@ void link_ack(struct repl *r)
     if (l->plain_sync || l->state != REPL_LINK_CONNECTED)
         return;
     int64_t offset = history_offset(r);
-    struct bytes argv[15] = { BYTES("REPLCONF"), BYTES("ACK"), arena_printf(&r->arena, "%lld", (long long)offset) };
+    struct bytes argv[17] = { BYTES("REPLCONF"), BYTES("ACK"), arena_printf(&r->arena, "%lld", (long long)offset) };
     int n = 3;
     if (r->config.append_fsync_known) {
         argv[n++] = BYTES("FACK");

@@ -4,6 +4,7 @@
  *   strong_master.c    the commit offset, membership changes, heartbeats, founding a shard
  *   strong_replica.c   the handshake, whom a member follows, joining, acknowledgments, the lease
  *   strong_pace.c      keeping a slow replica out of the shard
+ *   strong_transfer.c  progress within a large write
  *   strong_expiry.c    deferred expiration (strong_expiry.h)
  *   strong_resume.c    the doubt after a reboot, and continuing without a member that has every write
  *   strong_witness.c   choosing witnesses, asking them and counting their votes
@@ -54,6 +55,10 @@ struct follower {
     bool blocked;       /* it is late, but min-replicas-to-write forbids dropping it */
     struct votes votes;
     struct pace pace;
+    struct {
+        int64_t received; /* its last report from the middle of a write */
+        msec_t since;     /* its first one for that write */
+    } transfer;
 };
 
 /* What a connection from a replica has told us; part of struct replica. */
@@ -125,6 +130,7 @@ struct strong_link {
     bool told_retired;
     int64_t ack_needed;         /* the end of the last heartbeat */
     int64_t acked;              /* as a member; -1 = nothing yet */
+    bool has_received_part;     /* of a large write, since its last acknowledgment */
     msec_t heartbeats[2];       /* when the last two were applied, the older first */
     int heartbeats_n;
     msec_t leaving_since;       /* the master has asked this member to leave; 0 = it has not */
@@ -306,7 +312,7 @@ void member_heard_answer(struct repl *, struct bytes);
 bool member_refuses(struct repl *);                 /* before PSYNC; closes the link */
 void member_connected(struct repl *);
 void member_applied(struct repl *, struct bytes line);
-int member_ack(struct repl *, struct bytes argv[6]); /* returns the number of arguments that it adds to an ACK */
+int member_ack(struct repl *, struct bytes argv[8]); /* returns the number of arguments that it adds to an ACK */
 bool member_ack_due(const struct repl *);
 void member_withdraw(struct repl *, const char *why); /* strong_retire, also of an incarnation on offer */
 void member_settle(struct repl *);
@@ -319,6 +325,13 @@ void pace_heard_save_time(struct repl *, struct replica *, msec_t ms); /* with e
 void pace_heard_leave(struct repl *);
 void pace_leave_if_drained(struct repl *);          /* before a line of the stream takes effect */
 void pace_measure_again(struct repl *);
+
+/* ---- strong_transfer.c ---- */
+void transfer_continued(struct repl *); /* More of the stream has arrived, and is about to be appended. */
+bool transfer_report_due(const struct repl *);
+int transfer_ack(struct repl *, struct bytes argv[2]); /* like member_ack */
+/* Returns true if that report counts as the member's progress. */
+bool transfer_heard(struct repl *, struct follower *, int64_t received);
 
 /* ---- strong_expiry.c ---- */
 void deferral_tell(struct repl *, bool repeats);       /* appends the announcement if expiration is deferred */

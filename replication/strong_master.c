@@ -832,7 +832,21 @@ static void hear_member(struct repl *r, struct replica *p, uint64_t id, int64_t 
     advance_commit(r);
 }
 
-/* REPLCONF ACK <offset> ... [RETIRED <text>] [MEMBER <incarnation> [DEFER 0|1] | JOIN <incarnation> [SAVETIME <ms>]] */
+static void hear_received(struct repl *r, const struct replica *p, struct bytes text)
+{
+    struct follower *f = p->strong.acked ? term_follower(r, p->strong.id) : NULL;
+    int64_t received;
+    if (!f || is_late(r, f) || !field_take_number(&text, 0, INT64_MAX, &received) || !transfer_heard(r, f, received))
+        return;
+    start_wait(r, f);
+    for (int i = 0; i < r->strong.term.followers_n; i++)
+        if (is_late(r, &r->strong.term.followers[i]))
+            return; /* The shard is waiting for that member instead. */
+    strong_note_progress(r);
+}
+
+/* REPLCONF ACK <offset> ... [RETIRED <text>]
+ *              [MEMBER <incarnation> [DEFER 0|1] [RECEIVED <offset>] | JOIN <incarnation> [SAVETIME <ms>]] */
 void term_heard_ack(struct repl *r, struct replica *p, int64_t offset, const struct repl_command *c)
 {
     if (!r->strong.on && !p->strong.enabled)
@@ -850,6 +864,8 @@ void term_heard_ack(struct repl *r, struct replica *p, int64_t offset, const str
             p->strong.acked = false;
         } else if (bytes_is(c->argv[i], "defer")) {
             p->strong.allows_deferral = bytes_is(value, "1");
+        } else if (bytes_is(c->argv[i], "received")) {
+            hear_received(r, p, value);
         } else if (bytes_is(c->argv[i], "savetime")) {
             (void)field_take_number(&value, 0, INT32_MAX, &save_ms);
         } else if (bytes_is(c->argv[i], "retired")) {

@@ -368,10 +368,12 @@ bool member_ack_due(const struct repl *r)
     const struct strong_link *l = &r->strong.link;
     if (may_acknowledge(r) && (l->acked < r->quiet_from || l->acked < l->ack_needed || deferral_must_object(r)))
         return true;
+    if (may_acknowledge(r) && transfer_report_due(r))
+        return true;
     return wants_to_join(r) || must_tell_retired(r);
 }
 
-int member_ack(struct repl *r, struct bytes argv[6])
+int member_ack(struct repl *r, struct bytes argv[8])
 {
     struct strong *s = &r->strong;
     int n = 0;
@@ -389,6 +391,7 @@ int member_ack(struct repl *r, struct bytes argv[6])
     argv[n++] = arena_printf(&r->arena, "%" PRIx64, s->id ? s->id : s->link.join);
     if (s->id) {
         n += deferral_ack(r, argv + n);
+        n += transfer_ack(r, argv + n);
     } else if (store_slow_save_ms(r)) {
         argv[n++] = BYTES("SAVETIME");
         argv[n++] = arena_printf(&r->arena, "%lld", (long long)store_slow_save_ms(r));

@@ -255,6 +255,9 @@ msec_t conn_silence(const struct conn *);
 /* Like conn_silence, but a peer whose kernel only answers probes counts as idle, and one that waits for this process
  * does not. */
 msec_t conn_idle_time(const struct conn *);
+/* Whether a connection other than `except` has more output than a small socket buffer takes, and a conn_idle_time of at
+ * most `idle_ms`. It visits all connections. */
+bool io_is_sending(const struct io *, const struct conn *except, msec_t idle_ms);
 size_t conn_unread_bytes(const struct conn *); /* the queued output that waits only for the peer to read */
 void conn_sample_progress(struct conn *, uint64_t bytes_received); /* makes no system call */
 void conn_send_first(struct conn *, bool first); /* replicas: handed to the kernel before the output of others */

@@ -387,12 +387,19 @@ bool conns_sweep(struct io *io)
     return due;
 }
 
+/* The time limit is for a peer that does not read. Whoever holds the output decides when to give up on it. */
+static bool waits_for_us(struct conn *c)
+{
+    bool is_held = conn_out_bytes(c) > 0 && conn_sendable(c) == 0;
+    return is_held || (c->flags & CONN_BEHIND) || (c->secure && secure_waits_for_us(c));
+}
+
 void conns_expire(struct io *io)
 {
     while (io->timed_head && io->timed_head->deadline <= io->now_monotonic) {
         struct conn *c = io->timed_head;
         conn_unlimit_time(c);
-        if ((c->flags & CONN_BEHIND) || (c->secure && secure_waits_for_us(c)))
+        if (waits_for_us(c))
             conn_limit_time(c);
         else
             conn_end(c, conn_out_bytes(c) || (c->secure && !secure_is_up(c)) ? ETIMEDOUT : 0);
@@ -879,6 +886,16 @@ msec_t conn_idle_time(const struct conn *c)
     if (read_tcp_info(c, &info) && (info.tcpi_last_data_recv || info.tcpi_last_data_sent))
         return (msec_t)least(idle, least(info.tcpi_last_data_recv, info.tcpi_last_data_sent));
     return c->flags & CONN_INTO_BUSY ? 0 : (msec_t)idle;
+}
+
+bool io_is_sending(const struct io *io, const struct conn *except, msec_t idle_ms)
+{
+    for (uint32_t i = 0; i < io->n_slots; i++) {
+        const struct conn *c = io->slots[i].conn;
+        if (c && c != except && conn_unread_bytes(c) > LOOP_LONG_BUF_BYTES && conn_idle_time(c) <= idle_ms)
+            return true;
+    }
+    return false;
 }
 
 static size_t delayed_bytes(const struct conn *c)

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import socket
 import threading
 
 import pytest
@@ -64,6 +65,20 @@ def test_a_replica_on_a_slow_link_leaves_without_disconnecting_a_client():
             pass_time(0.5)
         assert "was much slower than another member" in slow.log()
         wait_serving(master, fast)
+
+
+def test_a_write_that_needs_several_strong_timeouts_to_reach_the_replicas_is_not_acknowledged_with_one_copy():
+    with shard() as (network, nodes), nodes[0].raw(timeout=120) as c:
+        master, *replicas = nodes
+        for node in nodes:
+            assert node.cmd("CONFIG", "SET", "strong-timeout", 3000) == b"OK"
+        wait_until(lambda: master.info("replication")["strong_timeout_ms"] == "3000", 60)
+        wait_serving(*nodes)
+        network.limit(master.ip, "4mbit")
+        c.send(encode(["SET", "key", bytes(4 << 20)]))
+        c.socket.shutdown(socket.SHUT_WR)   # The reply then takes longer than the server waits for a client that does not read.
+        assert c.read(120) == b"OK"
+        assert any("db0" in replica.info("keyspace") for replica in replicas)
 
 
 @needs_haproxy

@@ -127,6 +127,7 @@ static struct repl_env environment(struct replication *r)
         .child_busy = downstream_child_is_ours(r) ? !propagate_is_settled(node_propagate(r->node))
                                                   : !snapshot_take_turn(node_snapshots(r->node), &r->ticket),
         .paused = dispatch_paused(node_dispatch(r->node)) != PAUSE_NONE,
+        .stream_waits = upstream_waits(r),
         .node_id = bytes_of(cluster ? cluster_myid(cluster) : NULL, cluster ? CLUSTER_NAME : 0),
         .cluster = cluster,
         .distance = distance,

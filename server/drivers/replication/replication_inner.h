@@ -141,6 +141,7 @@ void upstream_settle(struct replication *); /* after a step: the stream's client
 void upstream_abort(struct replication *, const char *why);
 void upstream_tell_applied(struct replication *);
 void upstream_run(struct replication *);    /* executes what is to be applied; outside of steps and of dispatch_run */
+bool upstream_waits(const struct replication *); /* see stream_waits in struct repl_env */
 bool upstream_poll_lookup(struct replication *);
 int upstream_db(const struct replication *);
 uint64_t upstream_peer(const struct replication *);

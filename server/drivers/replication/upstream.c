@@ -360,6 +360,11 @@ void upstream_apply_reset(struct replication *r)
     l->client->flags |= CLIENT_CLOSE_ASAP; /* what is gathered of it is dropped */
 }
 
+bool upstream_waits(const struct replication *r)
+{
+    return r->link && r->link->client && r->link->client->wait;
+}
+
 /* Gathers what is to be executed; the loop's `execute` runs it, as it lies in the loop's memory. */
 void upstream_run(struct replication *r)
 {

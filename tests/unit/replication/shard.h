@@ -31,6 +31,8 @@ struct node {
 
     msec_t round_trip_ms, up_due; /* Its bytes for the master wait until it has added none for this long. */
     size_t up_seen;
+    msec_t byte_ms, down_due;     /* Unless it is 0, each byte from the master takes this long. */
+    bool stream_waits;   /* as in struct repl_env */
     bool paused;         /* it takes no steps */
     bool cut;            /* its replication links deliver nothing */
     bool no_witnesses;   /* it cannot reach any witness */
@@ -154,7 +156,8 @@ static inline void perform(struct node *n, const struct repl_action *act)
 static inline void step_once(struct node *n, struct repl_event e)
 {
     e.env = (struct repl_env){ .now = now, .stamp = now, .wall = 1700000000000 + now, .keys = (uint64_t)n->value,
-                               .save_ms = n->shared_save_ms, .handover_ms = n->handover_ms };
+                               .save_ms = n->shared_save_ms, .handover_ms = n->handover_ms,
+                               .stream_waits = n->stream_waits };
     repl_step(n->r, &e, &n->actions);
     for (size_t i = 0; i < n->actions.n; i++)
         perform(n, &n->actions.v[i]);
@@ -225,13 +228,23 @@ static inline void deliver_up(struct node *n)
                                              .command = { .argc = argc, .argv = argv, .ip = BYTES("host") } });
 }
 
+static inline bool has_command(struct buf *stream)
+{
+    long lines = 0;
+    for (size_t i = 0; i < stream->n; i++)
+        lines += stream->p[i] == '\n';
+    return lines > 0 && lines > 2 * strtol(buf_cstr(stream) + 1, NULL, 10);
+}
+
 static inline void deliver_down(struct node *n)
 {
-    struct buf in = n->down;
-    n->down = BUF_INIT(BUF_UNLIMITED);
+    struct buf in = BUF_INIT(BUF_UNLIMITED);
+    buf_append(&in, bytes_of(n->down.p, n->byte_ms ? 1 : n->down.n));
+    buf_consume(&n->down, in.n);
+    n->down_due = now + n->byte_ms;
     step(n, (struct repl_event){ .kind = REPL_PEER_BYTES, .peer = n->link, .bytes = buf_bytes(&in) });
     buf_done(&in);
-    while (n->stream.n)
+    while (has_command(&n->stream))
         apply_one(n);
 }
 
@@ -254,7 +267,7 @@ static inline bool progress(struct node *n)
         return false;
     if (n->later_n)
         drain(n);
-    else if (open && n->down.n)
+    else if (open && n->down.n && (!n->byte_ms || now >= n->down_due))
         deliver_down(n);
     else if (repl_deadline(n->r) <= now)
         event(n, REPL_TICK, 0);
