@@ -490,6 +490,17 @@ static bool in_transfer(struct client *c, msec_t now, int timeout_s)
     return true;
 }
 
+bool clients_are_receiving(struct clients *all, const struct client *except, msec_t idle_ms)
+{
+    LIST_EACH(&all->all, at) {
+        const struct client *c = LIST_ITEM(at, struct client, all);
+        bool is_cut = c->parser.args_left > 0 || c->parser.big;
+        if (c != except && is_cut && !c->wait && c->conn && conn_idle_time(c->conn) <= idle_ms)
+            return true;
+    }
+    return false;
+}
+
 void clients_set_peak_period(struct clients *all, msec_t ms)
 {
     ASSERT(ms > 0);

@@ -27,6 +27,9 @@ void client_pause_input(struct client *, bool pause);
 /* A client is behind from when it yields until it has run its input or waits for something else (conn_set_behind). */
 void client_set_behind(struct client *, bool behind);
 bool client_awaits_commit(const struct client *); /* see conn_awaits_commit */
+/* Whether a client other than `except` is in the middle of a request, and has a conn_idle_time of at most `idle_ms`. It
+ * visits all clients. */
+bool clients_are_receiving(struct clients *, const struct client *except, msec_t idle_ms);
 struct kept *client_unstash(struct client *); /* the oldest request that client_stash kept; NULL: none */
 void client_drop_input(struct client *);      /* the client goes: stash, query, parser */
 

@@ -43,6 +43,7 @@ struct dispatch *dispatch_new(struct node *node)
     list_init(&d->publishers);
     list_init(&d->served_publishers);
     list_init(&d->budget.yielded);
+    list_init(&d->transfers.waiting);
     list_init(&d->walk.waiting);
     d->guard = guard_new();
     d->io = node_io(node);
@@ -924,6 +925,7 @@ void dispatch_run_unsampled(struct dispatch *d)
 void dispatch_config_changed(struct dispatch *d)
 {
     enum { SURELY_GROWS = 64 * 1024 }; /* bytes: dispatch_output_grown may miss smaller replies */
+    enum { SLOW_MS = 100 };
     const struct monitor_config *cfg = &d->options->monitor;
     uint64_t us = cfg->slowlog_log_slower_than >= 0 ? (uint64_t)cfg->slowlog_log_slower_than : UINT64_MAX / 2000;
     uint64_t latency_us = (uint64_t)clock_duration_ms(latency_threshold(d->latency)) * 1000;
@@ -935,6 +937,7 @@ void dispatch_config_changed(struct dispatch *d)
     if (cfg->request_larger_than >= 0 && (uint64_t)cfg->request_larger_than < d->large_request)
         d->large_request = (size_t)cfg->request_larger_than;
     d->budget.of_clients = d->clock_old_ticks = clock_ticks_per_ms();
+    d->budget.slow = SLOW_MS * clock_ticks_per_ms();
 }
 
 struct guard *dispatch_guard(struct dispatch *d)

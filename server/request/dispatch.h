@@ -83,7 +83,7 @@ void dispatch_thaw_time(struct dispatch *);
 
 /* ---- the time budget of each client (dispatch_budget.c) ---- */
 void dispatch_begin_turn(struct dispatch *); /* renews the budgets, and resumes the clients that have yielded */
-bool dispatch_wants_turn(struct dispatch *); /* One of them can resume, so the loop must not sleep. */
+usec_t dispatch_yield_deadline(struct dispatch *); /* when one of them can resume; monotonic, or INT64_MAX */
 /* Call before gathering another full queue from a client. It yields now if it probably could not finish that queue,
  * because parsed requests cost more to keep than bytes. */
 void dispatch_yield_early(struct dispatch *, struct client *);

@@ -8,6 +8,7 @@
  *   dispatch_aside.c   requests on a stack of their own, which can rest
  *   dispatch_walk.c    requests that wait for a snapshot to save a large value
  *   dispatch_budget.c  the time that a client may use in one iteration
+ *   dispatch_transfers.c  slow clients that wait for the transfers of others
  *   background.c       the time that background work may use
  *   dispatch_pause.c   CLIENT PAUSE, and who waits for it */
 #pragma once
@@ -53,8 +54,16 @@ STATIC_ASSERT(sizeof(struct request) == 64, "a line of the cache");
 struct budget {
     uint32_t turn; /* counts event loop iterations */
     uint64_t of_clients, of_links;
+    uint64_t slow;             /* An iteration, or a client in it, is slow if its requests take longer. */
     uint64_t spent_by_clients; /* in this iteration, without links */
     struct list yielded;
+};
+
+/* Times are monotonic. */
+struct transfers {
+    struct list waiting;
+    msec_t blocked_ms; /* the length of the last slow iteration */
+    usec_t until, review_at;
 };
 
 struct dispatch {
@@ -99,6 +108,7 @@ struct dispatch {
     void (*direct_handler)(struct call *);
     struct slot_locks *locks; /* NULL unless this node takes part in a transaction across shards */
     struct budget budget;
+    struct transfers transfers;
     struct background background;
     struct {
         unsigned commands; /* the flags of the commands that may have to wait; 0 unless a walk is running */
@@ -207,13 +217,21 @@ void publishers_hold(struct dispatch *, struct client *);
 bool dispatch_walk_may_hold(struct dispatch *, const struct request *); /* a quick check that may err toward true */
 void dispatch_hold_for_walk(struct dispatch *, const struct request *); /* makes the client wait if necessary */
 
+/* ---- dispatch_transfers.c ---- */
+void dispatch_note_slow_turn(struct dispatch *, uint64_t ticks);
+void dispatch_hold_for_transfers(struct dispatch *, struct client *slow); /* makes the client wait if necessary */
+void dispatch_review_transfers(struct dispatch *);                        /* only while a client is waiting */
+
 /* ---- dispatch_budget.c ---- */
+bool dispatch_may_yield(struct client *);
 void dispatch_enforce_budget(struct dispatch *, struct client *);
 
 /* Call before a request. The client may be held afterward. */
 static inline void budget_check(struct dispatch *d, struct client *client)
 {
     if (client->spent_in != d->budget.turn) {
+        if (__builtin_expect(client->spent > d->budget.slow, 0))
+            dispatch_hold_for_transfers(d, client);
         client->spent_in = d->budget.turn;
         client->spent = 0;
         if (client->kind->gates != CLIENT_GATES_IMPORT)
