@@ -45,12 +45,21 @@ void election_masters_reset(struct cluster *c)
     c->election.again_at = c->now;
 }
 
-/* Two replicas that ask at the same time can split the votes, so the ID decides between equal Ouro replicas. */
+/* A replica with a full disk would reject writes until a second failover. This replica goes by what it has announced,
+ * so that both reach the same order. */
+static bool wins_tie(const struct cluster *c, const struct cluster_node *sibling)
+{
+    bool has_bad_disk = c->fitness.says & FITNESS_BAD_DISK;
+    if (has_bad_disk != (bool)(sibling->fitness.said & FITNESS_BAD_DISK))
+        return has_bad_disk;
+    return memcmp(sibling->name, c->me->name, CLUSTER_NAME) < 0;
+}
+
+/* Two replicas that ask at the same time can split the votes, so Ouro replicas with equal data break the tie. */
 static bool goes_first(const struct cluster *c, const struct cluster_node *sibling, bool may_win_tie)
 {
     int order = data_order(c, sibling);
-    bool wins_tie = sibling->offset == c->repl.offset && memcmp(sibling->name, c->me->name, CLUSTER_NAME) < 0;
-    return order ? order > 0 : may_win_tie && wins_tie;
+    return order ? order > 0 : may_win_tie && sibling->offset == c->repl.offset && wins_tie(c, sibling);
 }
 
 /* How many replicas of our master should ask before this one. */

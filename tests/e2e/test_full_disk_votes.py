@@ -12,7 +12,8 @@ import pytest
 from cluster import REDIS_SERVER, Cluster, Node
 from harness import free_port, wait_until
 from migration_harness import form
-from strong_harness import wait_serving
+from slots_tool import slots
+from strong_harness import accepts_write, wait_serving
 
 pytestmark = pytest.mark.ouro_only
 
@@ -175,3 +176,29 @@ def test_a_sentinel_saves_its_vote_on_a_full_disk(disk, start):
             assert c.cmd("SENTINEL", "IS-MASTER-DOWN-BY-ADDR", "127.0.0.1", port, epoch, "a" * 40)[2] == epoch
             assert "sentinel leader-epoch m %d\n" % epoch in read_saved(conf)
     assert conf.stat().st_mode & 0o777 == 0o640
+
+
+def test_a_healthy_replica_is_elected_before_an_equal_one_with_a_full_disk(disk):
+    args = ["--cluster-voter", "yes", "--appendonly", "yes", "--save", ""]
+    with Cluster(0) as c:
+        try:
+            for name in "cab":    # Between equal replicas, the lower ID would go first.
+                node = Node(None, [*args, *(["--dir", disk.directory("full")] if name == "a" else [])])
+                directory = disk.view / "full" if name == "a" else pathlib.Path(node.dir)
+                (directory / "nodes.conf").write_text(f"{name * 40} :0@0 myself,master - 0 0 0 connected\n")
+                node.launcher = disk.launcher if name == "a" else node.launcher
+                c.nodes.append(node)
+                node.start()
+            master, full, healthy = c.nodes
+            slots("ensure", ",".join(node.address for node in c.nodes))
+            wait_serving(master, full, healthy, timeout=60)
+            disk.fill()
+            assert master.is_master() and master.cmd("SET", "a", "x" * 10000) == b"OK"
+            wait_until(lambda: "cannot write to its disk" in str(healthy.cmd("DOCTOR", "HEALTH")), 60)
+            kill(master)
+            wait_until(lambda: any(node.is_master() and accepts_write(node, "b") for node in (full, healthy)), 90)
+            ranks = re.findall(r"\(rank #(\d)", healthy.output())    # Who wins also depends on the host's load.
+            assert ranks[:1] != ["1"]
+        finally:
+            for node in c.alive():
+                kill(node)
