@@ -26,7 +26,7 @@ static const struct {
     { "fork-slow", "fork() for a snapshot blocked the server", E(LONG_TURN) },
     { "huge-pages", "huge pages were copied during a snapshot", E(LONG_TURN) },
     { "keys-command", "one slow command blocked all clients", E(SLOW) | E(LONG_TURN) },
-    { "full-sync-loop", "a replica was disconnected for longer than the backlog covers", E(FULL_SYNC) },
+    { "full-sync-loop", "a replica needed repeated full syncs", E(FULL_SYNC) },
     { "backlog-short", "a replica was disconnected for longer than the backlog covers", E(FULL_SYNC) },
     { "replica-slow", "a replica could not keep up with the writes", E(LAG) | E(REPLICA_GONE) | E(SPILL) },
     { "memory-only-master", "the master restarted without its data", E(START) | E(FLUSH) },

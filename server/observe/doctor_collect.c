@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/memory/alloc.h"
+#include "server/base/events.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/base/stats.h"
@@ -275,18 +276,36 @@ static struct tracked_replica *find_replica(struct data_state *l, const char *na
     return oldest;
 }
 
+/* The event of a full sync gives the reason for which a partial one was refused. */
+static bool backlog_was_short(const struct events *events, const struct repl_replica_view *v)
+{
+    char start[DOCTOR_NAME + 32];
+    snprintf(start, sizeof(start), strchr(v->ip, ':') ? "to [%s]:%d started" : "to %s:%d started", v->ip, v->port);
+    const struct event *e;
+    for (uint64_t n = events->next; n && (e = events_at(events, n - 1)); n--)
+        if (e->kind == EVENT_FULL_SYNC && strncmp(e->text, start, strlen(start)) == 0)
+            return strstr(e->text, "backlog") != NULL;
+    return false;
+}
+
 /* Records a full sync if the connection is new and one occurred. Backups (redis-cli --rdb) have no port and are
  * ignored. */
-static void note_copy(struct tracked_replica *r, const struct repl_replica_view *v, bool synced, usec_t now)
+static void note_copy(struct tracked_replica *r, const struct repl_replica_view *v, bool synced,
+                      const struct events *events, usec_t now)
 {
-    if (r->peer == v->peer)
-        return;
+    if (r->peer != v->peer && synced && v->port != 0) {
+        r->copied[2] = r->copied[1];
+        r->copied[1] = r->copied[0];
+        r->copied[0] = now;
+        if (r->is_syncing) /* The replica repeats its old position, which says nothing about the backlog's size. */
+            r->cause = SYNC_CAUSE_UNFINISHED;
+        else
+            r->cause = backlog_was_short(events, v) ? SYNC_CAUSE_BACKLOG : SYNC_CAUSE_OTHER;
+        r->is_syncing = true;
+    }
     r->peer = v->peer;
-    if (!synced || v->port == 0)
-        return;
-    r->copied[2] = r->copied[1];
-    r->copied[1] = r->copied[0];
-    r->copied[0] = now;
+    if (v->ack_offset > 0 || v->lag_ms >= 0)
+        r->is_syncing = false;
 }
 
 /* Compares the lag with its value 10 s ago, and restarts `since` unless it grew. */
@@ -322,6 +341,7 @@ static void judge_replica(const struct tracked_replica *r, const struct repl_rep
         copies += r->copied[i] && now - r->copied[i] < HOUR_S * SECOND;
     if (copies > f->copied.copies) {
         f->copied.copies = copies;
+        f->copied.cause = r->cause;
         doctor_copy_name(f->copied.name, bytes_of_str(r->name));
     }
     if (v->state == REPL_REPLICA_ONLINE && v->port && v->ack_age_ms >= SILENT_MS)
@@ -431,7 +451,7 @@ void collect_replicas(struct doctor_collector *l, struct doctor_facts *f, usec_t
         past->seen = now;
         past->silent_s = r.ack_age_ms > 0 ? (double)r.ack_age_ms / 1000 : 0;
         note_online(&l->data, past, &r, now);
-        note_copy(past, &r, synced || r.state != REPL_REPLICA_ONLINE, now);
+        note_copy(past, &r, synced || r.state != REPL_REPLICA_ONLINE, node_events(l->node), now);
         note_lag(past, r.lag_ms > 0 ? (double)r.lag_ms / 1000 : 0, now);
         judge_replica(past, &r, f, now);
         connected += r.port != 0;

@@ -36,6 +36,8 @@ struct tracked_replica {
     double lag, lag_at_first; /* seconds, at `mark` and at `since` */
     usec_t mark;
     usec_t copied[3]; /* times of its last full syncs, or 0 */
+    enum sync_cause cause; /* of the last one */
+    bool is_syncing;       /* It has acknowledged nothing since the last one began. */
     bool connected;   /* at the last check */
     bool missed;      /* it was online, so its departure is reported */
 };

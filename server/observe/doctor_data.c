@@ -2,6 +2,7 @@
 #include "server/observe/doctor_facts.h"
 
 #include <inttypes.h>
+#include <errno.h>
 #include <math.h>
 #include <stdio.h>
 #include <string.h>
@@ -207,6 +208,8 @@ static enum doctor_state master_lost(const struct doctor_facts *f, struct doctor
         doctor_fix(w, "set masterauth to the master's password");
     else if (strstr(why, "DENIED"))
         doctor_fix(w, "set requirepass on the master, and the same password as masterauth here");
+    else if (strstr(why, strerror(ENOSPC)) || strstr(why, strerror(EDQUOT)))
+        doctor_fix(w, "free up space in this replica's data directory for a copy of the master's data");
     else if (f->cluster)
         doctor_fix(w, "restart the master or restore the network; see ouro-slots status");
     else
@@ -243,11 +246,19 @@ static enum doctor_state full_sync_loop(const struct doctor_facts *f, struct doc
     enum { OFTEN = 3 };
     if (f->copied.copies < OFTEN)
         return DOCTOR_FINE;
-    suggest_larger_backlog(f, w);
-    return doctor_found(w,
-                        "Replica %s needed %d full syncs in the last hour, because it was disconnected for longer than "
-                        "the backlog covers.",
-                        f->copied.name, f->copied.copies);
+    static const char *const causes[] = {
+        [SYNC_CAUSE_BACKLOG] = "it was disconnected for longer than the backlog covers",
+        [SYNC_CAUSE_UNFINISHED] = "a sync failed before the replica had loaded the data",
+        [SYNC_CAUSE_OTHER] = "it could not resume from its previous position",
+    };
+    if (f->copied.cause == SYNC_CAUSE_BACKLOG)
+        suggest_larger_backlog(f, w);
+    else if (f->copied.cause == SYNC_CAUSE_UNFINISHED)
+        doctor_fix(w, "check the replica's free disk space and memory; the logs of both servers give the error");
+    else
+        doctor_fix(w, "find the reason in HISTORY EVENTS; the replica may be restarting or changing its master");
+    return doctor_found(w, "Replica %s needed %d full syncs in the last hour, most recently because %s.",
+                        f->copied.name, f->copied.copies, causes[f->copied.cause]);
 }
 
 static enum doctor_state backlog_short(const struct doctor_facts *f, struct doctor_words *w)

@@ -86,6 +86,7 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     struct {
         char name[DOCTOR_NAME];
         int copies; /* full syncs in the last hour */
+        enum sync_cause { SYNC_CAUSE_BACKLOG, SYNC_CAUSE_UNFINISHED, SYNC_CAUSE_OTHER } cause; /* of the last one */
     } copied;
     int gone_n;
     struct doctor_gone {

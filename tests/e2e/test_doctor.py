@@ -152,8 +152,30 @@ def test_a_replica_that_is_copied_again_and_again(start):
             c.cmd("REPLICAOF", "127.0.0.1", master.port)
     finding = found(master, "full-sync-loop")
     assert "127.0.0.1:%d needed 3 full syncs" % replica.port in finding["say"]
+    assert "backlog" not in finding["say"] + finding["do"]
     hurry(master, 10000)        # an hour later
-    mend(master, finding)
+    gone(master, finding)
+
+
+def test_a_replica_that_outruns_the_backlog_again_and_again(start):
+    master = hurry(start([*FAST, "--repl-backlog-size", "16kb", "--repl-backlog-spill-size", "0"]))
+    replica = start(["--replicaof", "127.0.0.1 %d" % master.port])
+
+    def has_loop():
+        linked(replica)
+        pass_time(0.5)      # DOCTOR samples the replica during this time.
+        finding = findings(master).get("full-sync-loop")
+        if finding and "backlog covers" in finding["say"]:
+            return finding
+        replica.config_set("masterauth", "wrong")
+        with master.raw() as c:
+            c.cmd("CLIENT", "KILL", "TYPE", "replica")
+            wait_until(lambda: replica.info("replication")["master_link_status"] == "down")
+            for _ in range(10):
+                assert c.cmd("SET", "k", "x" * 100000) == b"OK"
+        replica.config_set("masterauth", "")
+        return None
+    assert wait_until(has_loop, 120)["do"].startswith("CONFIG SET repl-backlog-size")
 
 
 def test_backups_are_not_replicas_that_come_back(start):

@@ -2,6 +2,7 @@
 
 import contextlib
 import errno
+import os
 import pathlib
 import re
 import signal
@@ -14,6 +15,7 @@ from harness import free_port, wait_until
 from migration_harness import form
 from slots_tool import slots
 from strong_harness import accepts_write, wait_serving
+from test_doctor import findings, hurry
 
 pytestmark = pytest.mark.ouro_only
 
@@ -202,3 +204,15 @@ def test_a_healthy_replica_is_elected_before_an_equal_one_with_a_full_disk(disk)
         finally:
             for node in c.alive():
                 kill(node)
+
+
+def test_doctor_blames_the_disk_for_full_syncs_that_do_not_fit(disk, start):
+    master = hurry(start(["--repl-diskless-sync-delay", "1"]))
+    with master.raw() as c:
+        assert c.cmd("SET", "k", os.urandom(2 << 20)) == b"OK"
+    replica = start(["--dir", disk.directory("replica"), "--save", "", "--repl-diskless-load", "disabled",
+                     "--replicaof", "127.0.0.1 %d" % master.port], launcher=disk.launcher)
+    hurry(replica)
+    finding = wait_until(lambda: findings(master).get("full-sync-loop"), 90)
+    assert "a sync failed" in finding["say"] and "free disk space" in finding["do"]
+    wait_until(lambda: "free up space" in findings(replica).get("master-lost", {}).get("do", ""), 90)
