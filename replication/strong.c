@@ -502,11 +502,17 @@ static void force(struct repl *r, struct bytes absent)
         return;
     bool founds_shard = repl_strong_state(r) == STRONG_FOUNDING;
     strong_continue_alone(r, (era > s->era ? era : s->era) + 1);
+    if (founds_shard) {
+        repl_trace(r, REPL_WARNING,
+                   STRONG_SAYS "REPLICATION FORCE started a new shard with this node as its only member. "
+                               "Writes have a single copy until a replica joins.");
+        repl_note(r, REPL_ABOUT_FAILOVER, "started a new strong shard without a replica");
+        return;
+    }
     repl_trace(r, REPL_WARNING, STRONG_SAYS "REPLICATION FORCE made this node the master and only member of its shard. "
                "Acknowledged writes that it does not have are lost.");
     repl_note(r, REPL_ABOUT_FAILOVER, "forced by REPLICATION FORCE");
-    if (!founds_shard)
-        resume_note_force(r, absent);
+    resume_note_force(r, absent);
 }
 
 /* ---- steps ---- */

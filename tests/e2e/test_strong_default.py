@@ -340,6 +340,8 @@ def test_a_shard_without_a_replica_can_be_added():
         ensure(nodes)
         assert wait_shard(nodes)[0].cmd("MSET", "{a}1", 1, "{a}2", 2) == b"OK"
         assert "has no replica, so its keys have a single copy" in slots("add", nodes[0].address, single.address)
+        assert "started a new shard" in single.output() and "are lost" not in single.output()
+        assert "forced by" not in str(single.cmd("HISTORY", "EVENTS"))
         restart(single)
         wait_shard([single])
         assert single.me()["slots"] and single.cmd("DBSIZE") + wait_shard(nodes)[0].cmd("DBSIZE") == 2
