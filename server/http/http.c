@@ -298,9 +298,19 @@ static void on_closed(void *owner, int err)
 
 static const struct conn_handler handler = { .input = on_input, .input_ended = on_input_ended, .closed = on_closed };
 
+/* A leak on this port must not take the descriptors that `maxclients` needs. */
+static int connection_limit(const struct http *h)
+{
+    enum { CONNS_MIN = 256 };
+    int limit = CONNS_MAX, maxclients = node_options(h->node)->net.maxclients;
+    while (limit > CONNS_MIN && !process_spare_files(maxclients, false, false, limit))
+        limit /= 2;
+    return limit;
+}
+
 /* At the connection limit, closes the connection that has been idle longest, or else the oldest one whose client has
  * not read its last response. Returns false if there is neither. */
-static bool make_room(struct http *h)
+static bool make_room(struct http *h, int limit)
 {
     struct http_conn *idle = NULL, *unread = NULL;
     int n = 0;
@@ -316,7 +326,7 @@ static bool make_room(struct http *h)
         if (c->in.n == 0 && !awaits_response(c) && conn_out_bytes(c->conn) == 0 && (!idle || c->since < idle->since))
             idle = c;
     }
-    if (n < CONNS_MAX)
+    if (n < limit)
         return true;
     struct http_conn *evicted = idle ? idle : unread;
     if (!evicted)
@@ -329,7 +339,8 @@ static bool make_room(struct http *h)
 void *http_accept(struct http *h, struct conn *conn)
 {
     enum { KEEPALIVE_S = 60 };
-    if (h->conns_n >= CONNS_MAX && !make_room(h)) {
+    const int limit = connection_limit(h);
+    if (h->conns_n >= limit && !make_room(h, limit)) {
         buf_clear(&h->out);
         http_write_head(&h->out, &(struct http_answer){ .status = 503, .type = "text/plain", .date_s = date_s(h) });
         writer_append(conn_writer(conn, 2), buf_bytes(&h->out));
@@ -343,7 +354,7 @@ void *http_accept(struct http *h, struct conn *conn)
     c->since = io_now_monotonic(node_io(h->node));
     list_push_back(&h->conns, &c->in_list);
     h->conns_n++;
-    conn_count_against(conn, CONN_LIMIT_HTTP, h->conns_n < CONNS_MAX ? (size_t)(CONNS_MAX - h->conns_n) : 0);
+    conn_count_against(conn, CONN_LIMIT_HTTP, h->conns_n < limit ? (size_t)(limit - h->conns_n) : 0);
     h->news = true;
     conn_set_handler(conn, &handler);
     conn_keepalive(conn, KEEPALIVE_S);

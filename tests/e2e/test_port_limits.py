@@ -60,3 +60,16 @@ def test_leaked_connections_stay_within_the_limit_and_keep_nobody_out(node, port
             assert c.cmd("PING") == c.cmd("PING") == b"PONG"
         assert descriptors(node) <= before + limit + 40
     wait_until(lambda: descriptors(node) <= before + 2)
+
+
+def test_a_leak_on_the_http_port_leaves_descriptors_for_clients(start):
+    files, port = 512, free_port()
+    server = start(["--maxclients", MAXCLIENTS, "--http-port", port],
+                   preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (files, files)))
+    with contextlib.ExitStack() as leaked:
+        for _ in range(files + 50):
+            c = leaked.enter_context(socket.create_connection(("127.0.0.1", port), 30))
+            c.sendall(b"GET /health HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
+            assert b" 200 " in c.recv(4096)
+        for _ in range(MAXCLIENTS // 2):
+            assert leaked.enter_context(server.raw()).cmd("PING") == b"PONG"
