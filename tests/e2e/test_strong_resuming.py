@@ -26,11 +26,11 @@ WRITES = 20
 
 
 @contextlib.contextmanager
-def shard(resume_after, *args, hosts=()):
-    """Yields the master and its two replicas. With `hosts`, each node has the address of its host."""
+def shard(resume_after, *args, hosts=(), size=3):
+    """Yields the master and its replicas. With `hosts`, each node has the address of its host."""
     options = ["--cluster-voter", "yes", "--strong", "yes", "--strong-resume-after", resume_after, "--appendonly", "yes",
                "--save", "", *args]
-    with Cluster(0 if hosts else 3, args=options) as cluster:
+    with Cluster(0 if hosts else size, args=options) as cluster:
         try:
             start_on(cluster, *hosts, args=options)
             assert "has stopped" not in slots("ensure", ",".join(node.address for node in cluster.nodes))
@@ -103,6 +103,21 @@ def test_after_a_power_failure_the_best_disk_resumes_and_reports_it(kept, tmp_pa
         assert int(master.info("replication")["strong_resumed_time"]) > 0
         assert "writes may be lost" in str(master.cmd("HISTORY", "EVENTS"))
         assert re.search(r"last surviving write is from \d{4}-", found(hurry(master), "strong-resumed")["say"])
+
+
+def test_status_gives_one_command_if_two_nodes_return_without_a_majority(tmp_path):
+    with shard(3600, size=4) as nodes:
+        write(nodes)
+        lost = [node for node in nodes[1:] if re.search(f"{node.address} .* votes", slots("status", node.address))]
+        assert len(lost) == 2
+        power_failure(nodes, [15] * 4, tmp_path)
+        survivors = [node for node in nodes if node not in lost]
+        restart(*survivors)
+        said = wait_until(lambda: "highest known offset" in (text := status(nodes[0])) and text, 60, 0.5)
+        command, = re.findall(r"run: (.*)", said)
+        assert command.endswith(f"-p {nodes[0].port} REPLICATION FORCE")
+        force(nodes[0])
+        assert wait_resumed(survivors).cmd("DBSIZE") == 15 + 1
 
 
 def test_a_host_that_does_not_boot_is_given_up_and_later_saves_its_writes(tmp_path):

@@ -206,6 +206,14 @@ static bool note_reason(struct status *s, const struct health_reason *r, bool *i
     return false;
 }
 
+/* A takeover refuses to choose between restarted nodes of a strong shard, so REPLICATION FORCE has to come first. */
+static void postpone_takeover(struct status *s)
+{
+    for (struct status_note *n = s->notes; n < s->notes + s->notes_n; n++)
+        if (strstr(n->fix, " --takeover"))
+            (void)snprintf(n->fix, sizeof(n->fix), "follow the advice for each stopped shard, and run status again");
+}
+
 static void note_places(struct status *s, const struct health_verdict *v)
 {
     s->places = mem_zalloc(((size_t)v->places_n + 1) * sizeof(*s->places));
@@ -235,10 +243,12 @@ void status_judge(struct status *s)
     s->unavailable_slots = (int)v.unavailable_slots;
     s->read_only_slots = (int)v.read_only_slots;
     s->needs_handover = v.handover >= 0;
-    bool needs_repair = v.needs_repair, is_forced[FLEET_MAX] = { false };
+    bool advises_force = false, is_forced[FLEET_MAX] = { false };
     for (int i = 0; i < v.reasons_n; i++)
-        needs_repair |= note_reason(s, &v.reasons[i], is_forced);
-    if (needs_repair && v.has_data) {
+        advises_force |= note_reason(s, &v.reasons[i], is_forced);
+    if (advises_force && !s->fleet->group && !fleet_has_majority(s->fleet))
+        postpone_takeover(s);
+    if ((v.needs_repair || advises_force) && v.has_data) {
         struct status_note *n = status_note(s, "note", NULL, "Before any repair, you can save the surviving shards.");
         (void)snprintf(n->fix, sizeof(n->fix), "ouro-slots backup %s survivors --allow-partial",
                        s->fleet->members[0]->address);
