@@ -30,9 +30,11 @@ static bool voters_keep_records(const struct cluster *c)
  * strong shard is judged like any other, unless its master is alive and has not served either. */
 static bool is_trusted(const struct cluster *c)
 {
+    if (manual_wants_election(c))
+        return true;
     if (resumption_is_due(c) && (!resumption_replaces_live_master(c) || fitness_master_is_cut_off(c)))
         return false;
-    return manual_wants_election(c) || c->repl.master_lost || c->repl.strong.on;
+    return c->repl.master_lost || c->repl.strong.on;
 }
 
 static bool age_matters(const struct cluster *c)

@@ -7,6 +7,7 @@ import shlex
 import shutil
 import signal
 import subprocess
+import time
 import uuid
 
 import pytest
@@ -177,6 +178,31 @@ def test_the_replicas_resume_if_the_only_member_does_not_return():
         restart(nodes[0])
         wait_serving(master, *nodes[:2], timeout=60)
         assert master.cmd("GET", "resumed") == b"1"
+
+
+@pytest.mark.parametrize("crashes", [False, True], ids=["stopped", "crashed"])
+def test_a_replica_that_is_too_old_to_resume_can_be_forced(crashes):
+    args = ["--strong", "yes", "--strong-resume-after", 1, "--appendonly", "yes", "--cluster-node-timeout", 1000]
+    with Cluster(2, args=[*args, "--cluster-voter", "yes"]) as cluster:
+        voter = cluster.add(None, [*args, "--cluster-voter", "only"])
+        slots("ensure", ",".join(node.address for node in cluster.nodes))
+        master, replica = sorted(cluster.nodes[:2], key=lambda node: not node.is_master())
+        wait_serving(master, replica, timeout=60)
+        wait_until(lambda: master.info("replication")["strong_witnesses"] == "3/3" and accepts_write(master, "a"), 60)
+        replica.send_signal(signal.SIGKILL if crashes else signal.SIGTERM)
+        replica.wait_exit()
+        record = pathlib.Path(voter.dir, "nodes.conf")
+        wait_until(lambda: accepts_write(master, "b") and "outdatedReplica" in record.read_text(), 90, 0.1)
+        deadline = time.monotonic() + 4     # The replica must also miss more than two node timeouts of writes.
+        wait_until(lambda: accepts_write(master, "b") and time.monotonic() > deadline, 90, 0.1)
+        kill(master)
+        restart(replica)
+        wait_until(lambda: "run CLUSTER FAILOVER FORCE to accept this data" in replica.output(), 90)
+        wait_until(lambda: re.search("strong-resume-after has passed|will not replace its master", status(replica)), 60, 0.5)
+        assert "ends this wait" not in status(replica)
+        wait_until(lambda: replica.is_master() or not replica.cmd("CLUSTER", "FAILOVER", "FORCE"), 60, 1)
+        wait_until(lambda: accepts_write(replica, "c"), 60)
+        assert "Later writes may be lost" in replica.output()
 
 
 def replace_with_copies(nodes):

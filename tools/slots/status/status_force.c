@@ -226,8 +226,11 @@ static bool advise(struct buf *b, struct member *master)
                             "have later writes. ", s.missing->address);
     else
         (void)buf_append_str(b, "no node of the shard can prove that it has every write. ");
-    if (s.resumes_in_ms >= 0)
-        (void)buf_printf(b, "strong-resume-after ends this wait in %.0f seconds. ", s.resumes_in_ms / 1000);
+    if (s.resumes_in_ms > 0)
+        (void)buf_printf(b, "strong-resume-after ends this wait in %.0f seconds if a node has recent data. ",
+                         s.resumes_in_ms / 1000);
+    else if (s.resumes_in_ms == 0)
+        (void)buf_append_str(b, "strong-resume-after has passed, but it elects no node with old data. ");
     if (s.missing)
         (void)buf_append_str(b, "Before you give it up, make sure that it stays down. ");
     append_choice(b, master);
