@@ -15,6 +15,7 @@
 #include "server/clients/wait.h"
 #include "server/drivers/replication/replication.h"
 #include "server/request/propagate.h"
+#include "server/request/transfers.h"
 #include "server/gateway/outage.h"
 #include "server/gateway/program/instruction.h"
 #include "server/gateway/tokens.h"
@@ -221,6 +222,7 @@ static void send_pieces(struct lane *lane)
         struct link_frame piece = frame_take_piece(&lane->unsent);
         lane->unacknowledged += piece.kind == FRAME_PIECE ? piece.payload.n : 0;
         lane_send(lane, piece.kind, piece.flags, piece.payload);
+        dispatch_note_piece(node_dispatch(lane->link->peer->gateway->node), piece.kind != FRAME_PIECE);
     }
 }
 
@@ -251,6 +253,8 @@ static bool receive_progress(struct gateway_channel *ch, struct lane *lane, cons
     forward_progressed(&ch->queue);
     if (client_is_session(ch->client))
         gateway_session_progress(ch->client);
+    if (f->kind == FRAME_PIECE && f->payload.n)
+        dispatch_note_piece(node_dispatch(ch->gateway->node), false);
     if (f->kind == FRAME_PIECE && !(f->flags & FRAME_FIRST)) {
         give_credit(lane, f->payload.n);
         return frame_add_piece(&lane->reply, f);
@@ -278,6 +282,8 @@ static bool receive_reply(struct gateway_channel *ch, struct lane *lane, const s
     if (lane->reply.blob && !frame_add_piece(&lane->reply, f))
         return false;
     r->reply = frame_take_pieces(&lane->reply);
+    if (r->reply)
+        dispatch_note_piece(node_dispatch(ch->gateway->node), true);
     bool stopped = false;
     if (r->share && !share_receive(r, f->payload, &stopped))
         return false;

@@ -20,6 +20,7 @@
 #include "server/request/dispatch.h"
 #include "server/request/gates.h"
 #include "server/request/transaction.h"
+#include "server/request/transfers.h"
 
 static struct session *session_of(const struct client *c)
 {
@@ -117,6 +118,7 @@ void session_send_pieces(struct session *s, size_t window)
     while (s->unsent.kind && s->unacknowledged < window && (window == SIZE_MAX || !link_is_full(s))) {
         struct link_frame piece = frame_take_piece(&s->unsent);
         send_frame(s, &piece);
+        dispatch_note_piece(node_dispatch(s->client->node), piece.kind != FRAME_PIECE);
     }
     if (!s->unsent.kind) {
         blob_unref(s->large_reply);
@@ -530,6 +532,7 @@ static bool receive_request(struct session *s, const struct link_frame *f)
 
 static bool receive_piece(struct session *s, const struct link_frame *f)
 {
+    dispatch_note_piece(node_dispatch(s->client->node), false);
     if (!(f->flags & FRAME_FIRST)) {
         send_number(s, FRAME_CREDIT, 0, f->payload.n);
         return frame_add_piece(&s->request, f);
@@ -549,6 +552,7 @@ static bool receive_last_piece(struct session *s, const struct link_frame *f)
 {
     if (!frame_add_piece(&s->request, f))
         return false;
+    dispatch_note_piece(node_dispatch(s->client->node), true);
     struct blob *whole = frame_take_pieces(&s->request);
     bool valid = receive_request(s, &(struct link_frame){ f->kind, f->flags, f->session, blob_bytes(whole) });
     dispatch_run(node_dispatch(s->client->node)); /* The gathered request points into the blob. */

@@ -64,6 +64,7 @@ struct transfers {
     struct list waiting;
     msec_t blocked_ms; /* the length of the last slow iteration */
     usec_t until, review_at;
+    usec_t piece_at; /* of the last dispatch_note_piece; 0 if that has ended its transfer */
 };
 
 struct dispatch {

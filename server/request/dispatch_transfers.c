@@ -6,6 +6,8 @@
  *
  * So after a slow iteration, the next request of a slow client waits while another connection is in the middle of a
  * transfer, but for no longer than that iteration took. Other clients never wait. */
+#include "server/request/transfers.h"
+
 #include "server/base/parts.h"
 #include "server/clients/clients.h"
 #include "server/request/dispatch_inner.h"
@@ -20,8 +22,17 @@ enum {
 static bool has_transfer(struct dispatch *d, const struct client *slow)
 {
     msec_t silence_ms = d->transfers.blocked_ms + SILENCE_MS;
+    usec_t piece_at = d->transfers.piece_at;
+    if (piece_at && (io_now_monotonic(d->io) - piece_at) / 1000 <= silence_ms)
+        return true;
     return io_is_sending(d->io, slow->conn, silence_ms) ||
            clients_are_receiving(node_clients(d->node), slow, silence_ms);
+}
+
+/* If another transfer is still running, its next piece renews the time. */
+void dispatch_note_piece(struct dispatch *d, bool is_last)
+{
+    d->transfers.piece_at = is_last ? 0 : io_now_monotonic(d->io);
 }
 
 void dispatch_note_slow_turn(struct dispatch *d, uint64_t ticks)

@@ -6,6 +6,7 @@ import re
 
 import pytest
 
+from gateway_harness import gateway_cluster
 from harness import encode, pass_time, wait_until
 from network import private_network
 from replication_harness import FAST, caught_up, linked, of_master
@@ -68,6 +69,22 @@ def test_a_large_reply_and_the_stream_of_a_replica_leave(start):
         caught_up(master, replica)
 
 
+@contextlib.contextmanager
+def owner_and_gateway():
+    """Yields the node that has the key "b", and another one."""
+    with gateway_cluster(2, args=[*DEBUG, "--cluster-node-timeout", 60000]) as cluster:
+        yield cluster.nodes
+
+
+@pytest.mark.slow
+def test_a_large_request_and_a_large_reply_cross_a_gateway_link():
+    with narrow_network(), owner_and_gateway() as (owner, gateway), gateway.gateway(timeout=120) as c:
+        with few_slow_commands(owner):
+            assert c.cmd("SET", "b", VALUE) == b"OK"
+        with few_slow_commands(gateway):
+            assert c.cmd("GET", "b") == VALUE
+
+
 def waits_after_a_slow_command(c):
     """While a client waits for a transfer, the event loop runs every 10 ms."""
     c.send(b"INFO stats\r\nDEBUG SLEEP 0.4\r\n")
@@ -95,3 +112,15 @@ def test_transfers_that_have_stalled_delay_nobody(start):
         reader.send(encode(["GET", "key"]) * 4)
         sender.send(encode(["SET", "key", VALUE])[:100])
         wait_until(lambda: not waits_after_a_slow_command(slow), 60)
+
+
+def test_transfers_that_a_gateway_has_finished_delay_nobody():
+    value = bytes(2 << 20)
+    with owner_and_gateway() as nodes, nodes[1].gateway(timeout=60) as c:
+        for request, reply in (["SET", "b", value], b"OK"), (["GET", "b"], value):
+            for node in nodes:
+                with node.raw(timeout=60) as slow:
+                    def is_idle_after_transfer():
+                        assert c.cmd(*request) == reply
+                        return not waits_after_a_slow_command(slow)
+                    wait_until(is_idle_after_transfer, 60)
