@@ -131,6 +131,8 @@ struct strong_link {
     int64_t ack_needed;         /* the end of the last heartbeat */
     int64_t acked;              /* as a member; -1 = nothing yet */
     bool has_received_part;     /* of a large write, since its last acknowledgment */
+    int64_t part_after;         /* the offset at which that write begins */
+    msec_t part_since;          /* when its first part arrived; 0 = there has been none */
     msec_t heartbeats[2];       /* when the last two were applied, the older first */
     int heartbeats_n;
     msec_t leaving_since;       /* the master has asked this member to leave; 0 = it has not */

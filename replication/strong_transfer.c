@@ -11,6 +11,11 @@ enum {
     TRANSFER_TIMEOUTS = 30, /* for one write, because a link that barely works would otherwise stop the shard */
 };
 
+static bool is_within_limit(const struct repl *r, msec_t since)
+{
+    return r->env.now - since < TRANSFER_TIMEOUTS * strong_timeout(r);
+}
+
 /* ---- the replica ---- */
 
 static bool is_receiving(const struct repl *r)
@@ -18,13 +23,21 @@ static bool is_receiving(const struct repl *r)
     return r->strong.id && !r->env.stream_waits && r->link.received_to > history_offset(r);
 }
 
-/* Bytes that arrive together are usually applied in the same iteration, so only their continuation counts. */
+/* Bytes that arrive together are usually applied in the same iteration, so only their continuation counts.
+ *
+ * A member that has been dropped hears of it only after the write, so it limits the wait of its clients itself. */
 void transfer_continued(struct repl *r)
 {
     if (!is_receiving(r))
         return;
-    r->strong.link.has_received_part = true;
-    strong_note_progress(r);
+    struct strong_link *l = &r->strong.link;
+    if (!l->part_since || l->part_after != history_offset(r)) {
+        l->part_after = history_offset(r);
+        l->part_since = r->env.now;
+    }
+    l->has_received_part = true;
+    if (is_within_limit(r, l->part_since))
+        strong_note_progress(r);
 }
 
 bool transfer_report_due(const struct repl *r)
@@ -59,12 +72,13 @@ static bool is_overtaken(const struct repl *r, const struct follower *f)
     return false;
 }
 
+/* A report may be lower than the previous one, because a member that reconnects receives the write from its start. */
 bool transfer_heard(struct repl *r, struct follower *f, int64_t received)
 {
-    if (received <= f->transfer.received || received <= f->acked || received > history_offset(r))
+    if (received <= f->acked || received > history_offset(r))
         return false;
     if (f->transfer.received <= f->acked)
         f->transfer.since = r->env.now;
     f->transfer.received = received;
-    return r->env.now - f->transfer.since < TRANSFER_TIMEOUTS * strong_timeout(r) && !is_overtaken(r, f);
+    return is_within_limit(r, f->transfer.since) && !is_overtaken(r, f);
 }

@@ -31,7 +31,7 @@ struct node {
 
     msec_t round_trip_ms, up_due; /* Its bytes for the master wait until it has added none for this long. */
     size_t up_seen;
-    msec_t byte_ms, down_due;     /* Unless it is 0, each byte from the master takes this long. */
+    msec_t byte_ms, down_due;     /* Unless it is 0, each byte of the stream takes this long. */
     bool stream_waits;   /* as in struct repl_env */
     bool paused;         /* it takes no steps */
     bool cut;            /* its replication links deliver nothing */
@@ -241,7 +241,7 @@ static inline void deliver_down(struct node *n)
     struct buf in = BUF_INIT(BUF_UNLIMITED);
     buf_append(&in, bytes_of(n->down.p, n->byte_ms ? 1 : n->down.n));
     buf_consume(&n->down, in.n);
-    n->down_due = now + n->byte_ms;
+    n->down_due = now + (repl_link_up(n->r) ? n->byte_ms : 0);
     step(n, (struct repl_event){ .kind = REPL_PEER_BYTES, .peer = n->link, .bytes = buf_bytes(&in) });
     buf_done(&in);
     while (has_command(&n->stream))
