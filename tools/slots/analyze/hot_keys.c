@@ -1,6 +1,8 @@
 /* See hot_keys.h. */
 #include "hot_keys.h"
 
+#include <stdlib.h>
+
 #include "common/memory/alloc.h"
 #include "common/clock.h"
 #include "common/hash.h"
