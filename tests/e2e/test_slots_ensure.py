@@ -238,6 +238,19 @@ def test_a_cache_heals_after_most_voters_have_returned_empty(pods, shards, waves
     assert 0 < len(read(pods)) < len(DATA) if sizes else read(pods) == DATA
 
 
+def test_cache_forces_a_strong_replica_whose_witnesses_have_returned_empty(pods):
+    pods.args = VOTER
+    pods.start(*names(ONE))
+    assert "Turn on strong mode" in ends(pods.ensure(ONE))
+    write(pods)
+    ends(pods.ensure(ONE))
+    pods.stop("a0", "a1", kill=True, wipe=True)
+    pods.start("a0", "a1")
+    join(pods, ONE, "a0", "a1", options=["--cache"])
+    wait_for_layout(pods, ONE)
+    assert read(pods) == DATA
+
+
 def test_a_full_cache_shrinks_and_an_older_list_does_not_undo_that(pods):
     pods.start("a0", "b0", args=["--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru", "--appendonly", "no"])
     ends(pods.ensure("a0 b0"))

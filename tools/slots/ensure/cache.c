@@ -19,6 +19,13 @@ static bool needs_no_takeover(struct fleet *f, void *roster)
     return true;
 }
 
+/* In strong mode, a takeover needs the witnesses, which may have been lost with the master. */
+static bool promote(struct member *heir)
+{
+    bool is_strong = info_find(heir->info, "strong_serving");
+    return is_strong ? member_do(heir, "REPLICATION FORCE") : member_do(heir, "CLUSTER FAILOVER TAKEOVER");
+}
+
 enum outcome cache_promote(struct roster *r, struct fleet *f)
 {
     if (!f->o->cache || needs_no_takeover(f, r))
@@ -32,11 +39,12 @@ enum outcome cache_promote(struct roster *r, struct fleet *f)
         if (!heir)
             continue;
         progress_step("Let %s take over from the replaced node %.8s", heir->address, m->id);
-        if (!f->o->dry_run && !member_do(heir, "CLUSTER FAILOVER TAKEOVER"))
+        if (!f->o->dry_run && !promote(heir))
             return OUTCOME_WAIT;
     }
+    /* Progress restarts the time limit, so a takeover that has no effect must not count. */
     if (!f->o->dry_run)
-        return OUTCOME_PROGRESS;
+        return fleet_wait(f, ELECTION_S, needs_no_takeover, r) ? OUTCOME_PROGRESS : OUTCOME_WAIT;
     (void)fleet_fail(f, "a dry run cannot plan the steps that follow a takeover");
     return OUTCOME_REFUSED;
 }
