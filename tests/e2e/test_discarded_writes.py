@@ -131,6 +131,48 @@ def test_routine_full_syncs_keep_nothing(start, persistence):
     assert not copies(replica.dir) and "never had" not in replica.log()
 
 
+@pytest.mark.parametrize("persistence", [SNAPSHOTS, AOF], ids=["snapshots", "aof"])
+def test_a_replica_keeps_the_data_of_a_dead_master_when_it_gets_an_empty_one(start, persistence):
+    master, empty = start(FAST), start(FAST)
+    replica = start([*of_master(master.port), *persistence])
+    caught_up(master, replica)
+    wait_until(lambda: has_first_base(replica))
+    write(master, "key", 100)
+    caught_up(master, replica)
+    kill(master)
+    wait_until(lambda: replica.info("replication")["master_link_status"] == "down")
+    resync(replica, empty)
+    assert [keys_in(start, copy) for copy in copies(replica.dir)] == [100]
+
+
+@pytest.mark.slow
+def test_a_replica_keeps_the_data_of_a_silent_master_when_it_gets_an_empty_one(start):
+    master, empty = start(FAST), start(FAST)
+    replica = start([*of_master(master.port), *SNAPSHOTS])
+    write(master, "key", 100)
+    caught_up(master, replica)
+    with stopped(master):
+        wait_until(lambda: not 0 <= int(replica.info("replication")["master_last_io_seconds_ago"]) < 7, 60)
+        resync(replica, empty)
+    assert [keys_in(start, copy) for copy in copies(replica.dir)] == [100]
+
+
+def test_a_replica_keeps_nothing_for_the_successor_of_a_dead_master(start):
+    master = start(FAST)
+    successor = start([*of_master(master.port), *FAST, "--repl-backlog-size", 16384])
+    replica = start([*of_master(master.port), *SNAPSHOTS])
+    write(master, "key", 100)
+    caught_up(master, successor)
+    caught_up(master, replica)
+    kill(master)
+    wait_until(lambda: replica.info("replication")["master_link_status"] == "down")
+    successor.redis().replicaof("NO", "ONE")
+    for _ in range(4):
+        successor.redis().set("large", "x" * 1000000)
+    resync(replica, successor)
+    assert successor.info("stats")["sync_full"] == "1" and not copies(replica.dir)
+
+
 def test_nothing_is_kept_without_persistence(start):
     master, node = start(FAST), start()
     write(node, "own", 100)

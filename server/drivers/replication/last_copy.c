@@ -5,6 +5,7 @@
  * may need this replica in order to accept writes. */
 #include <errno.h>
 
+#include "common/hash.h"
 #include "common/log.h"
 #include "common/memory/alloc.h"
 #include "replication/discards.h"
@@ -16,7 +17,7 @@
 #include "server/drivers/replication/replication_inner.h"
 #include "server/request/dispatch.h"
 
-enum { WAIT_MS = 10000 };
+enum { WAIT_MS = 10000, SILENT_MS = 5000 };
 
 static bool log_has_all(const struct replication *r)
 {
@@ -69,6 +70,27 @@ static void want_snapshot(struct replication *r)
     start_saving(r);
 }
 
+/* A replica that leaves a working master has only a copy. If it leaves a failed one, it may have the last copy. */
+static void note_link_down(struct replication *r, const struct repl_view *v)
+{
+    struct last_copy *c = &r->last_copy;
+    uint64_t master = hash_bytes(bytes_of_str(v->master_host)) + (uint64_t)v->master_port;
+    if (master != r->followed.address && (c->is_link_down || r->followed.is_silent))
+        c->is_copy &= !r->config->replica_empty_master_guard;
+    r->followed = (struct followed_master){ .address = master };
+    c->is_link_down = true;
+}
+
+/* A host that dies closes no connection, so its link stays up until repl-timeout. */
+static void note_silence(struct replication *r)
+{
+    if (!r->replica || !repl_link_up(r->machine))
+        return;
+    struct repl_view v;
+    repl_view(r->machine, replication_now(r), &v);
+    r->followed.is_silent = !v.caught_up && v.last_io_ms >= SILENT_MS;
+}
+
 void last_copy_check(struct replication *r)
 {
     struct last_copy *c = &r->last_copy;
@@ -80,6 +102,7 @@ void last_copy_check(struct replication *r)
     }
     struct repl_view v;
     repl_view(r->machine, replication_now(r), &v);
+    note_link_down(r, &v);
     if (v.guard_text && v.guard_left_ms >= 0) {
         c->is_copy = false;
         want_snapshot(r);
@@ -135,6 +158,7 @@ void last_copy_loaded(struct replication *r)
 
 void replication_cron(struct replication *r)
 {
+    note_silence(r);
     start_saving(r);
     replication_after_script(r);
     discarded_cron(r->node);

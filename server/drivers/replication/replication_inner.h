@@ -27,15 +27,21 @@ struct skim;
 enum last_copy_saving { LAST_COPY_IDLE, LAST_COPY_DUE, LAST_COPY_RUNNING };
 
 struct last_copy {
-    /* The link has been up, and this node has neither been a master nor refused its master since. The files that it
-     * loads at the start do not tell whether it wrote them as a master. */
+    /* The link has been up, and since then this node has not been a master, refused its master or left a failed one.
+     * The files that it loads at the start do not tell whether it wrote them as a master. */
     bool is_copy;
+    bool is_link_down;
     bool is_wanted, discards_all; /* These two and `lost_bytes` describe the current full sync. */
     uint64_t lost_bytes;
     bool has_tried, has_saved;
     enum last_copy_saving saving;
     msec_t wait_until; /* monotonic; 0 until the load has had to wait */
     msec_t synced_at;  /* Unix time of the last full sync, or 0 */
+};
+
+struct followed_master {
+    uint64_t address; /* a hash of the host and the port */
+    bool is_silent;   /* The link is up, but nothing arrives. */
 };
 
 struct replication {
@@ -106,6 +112,7 @@ struct replication {
     bool load_trial;          /* the file is read through before the data set goes */
     bool load_waits;          /* The file is complete, but a script or a snapshot still uses the old data. */
     struct last_copy last_copy;
+    struct followed_master followed;
     bool loading, load_pushed; /* one is under way; it takes bytes */
     struct io_file *load_file; /* where they go, when they do not go straight in */
     char *load_path;
