@@ -39,6 +39,33 @@ static size_t input_allowed(const struct client *c, size_t limit, size_t unread)
     return least(allowed, node_options(c->node)->client.client_query_buffer_limit / MARGIN);
 }
 
+/* Returns NULL if too many clients are in arrears. */
+static struct arrears *note_arrears(struct client *c)
+{
+    struct backpressure *b = clients_backpressure(node_clients(c->node));
+    for (int i = 0; i < b->n_in_arrears; i++)
+        if (b->in_arrears[i].client == c)
+            return &b->in_arrears[i];
+    if (b->n_in_arrears == ARREARS_MAX)
+        return NULL;
+    b->in_arrears[b->n_in_arrears] = (struct arrears){ .client = c };
+    return &b->in_arrears[b->n_in_arrears++];
+}
+
+/* Each request allows SMALL_REPLY bytes of output. Only SAVED_MAX of that can be saved up, so that a long history of
+ * writes does not excuse large replies. */
+static bool has_small_replies(struct client *c)
+{
+    enum { SMALL_REPLY = 64, SAVED_MAX = 256 * 1024 };
+    struct arrears *a = note_arrears(c);
+    if (!a)
+        return false;
+    uint64_t output = conn_bytes_sent(c->conn) + conn_out_bytes(c->conn);
+    uint64_t saved = excess(c->commands * SMALL_REPLY, output + a->lapsed);
+    a->lapsed += excess(saved, SAVED_MAX);
+    return saved > 0;
+}
+
 bool client_is_backed_up(struct client *c)
 {
     size_t limit = memory_limit(c);
@@ -49,7 +76,7 @@ bool client_is_backed_up(struct client *c)
         return false;
     if (c->flags & (CLIENT_PUBSUB | CLIENT_MONITOR))
         return false; /* Its requests do not cause that output, and it must be able to unsubscribe. */
-    if (input_memory(c) > input_allowed(c, limit, unread))
+    if (has_small_replies(c) || input_memory(c) > input_allowed(c, limit, unread))
         return false;
     clients_backpressure(node_clients(c->node))->awaits_a_reader = true;
     return true;
@@ -84,7 +111,7 @@ static size_t all_arrears(struct clients *all)
     const struct backpressure *b = clients_backpressure(all);
     size_t input = 0, output = 0, messages = 0;
     for (int i = 0; i < b->n_in_arrears; i++) {
-        const struct client *c = b->in_arrears[i];
+        const struct client *c = b->in_arrears[i].client;
         if (!is_in_arrears(c))
             continue;
         size_t unread = conn_unread_bytes(c->conn);
@@ -127,20 +154,10 @@ size_t backpressure_not_counted(struct clients *all)
     return least(all_arrears(all), clients_backpressure(all)->spare);
 }
 
-static void note_arrears(struct client *c)
-{
-    struct backpressure *b = clients_backpressure(node_clients(c->node));
-    for (int i = 0; i < b->n_in_arrears; i++)
-        if (b->in_arrears[i] == c)
-            return;
-    if (b->n_in_arrears < ARREARS_MAX)
-        b->in_arrears[b->n_in_arrears++] = c;
-}
-
 static void forget_settled(struct backpressure *b)
 {
     for (int i = b->n_in_arrears - 1; i >= 0; i--)
-        if (!is_in_arrears(b->in_arrears[i]))
+        if (!is_in_arrears(b->in_arrears[i].client))
             b->in_arrears[i] = b->in_arrears[--b->n_in_arrears];
 }
 
@@ -148,7 +165,7 @@ void backpressure_forget(struct client *c)
 {
     struct backpressure *b = clients_backpressure(node_clients(c->node));
     for (int i = b->n_in_arrears - 1; i >= 0; i--)
-        if (b->in_arrears[i] == c)
+        if (b->in_arrears[i].client == c)
             b->in_arrears[i] = b->in_arrears[--b->n_in_arrears];
 }
 
@@ -169,7 +186,7 @@ void backpressure_output_grown(struct client *c)
     size_t limit = memory_limit(c);
     if (!limit || conn_unread_bytes(c->conn) <= UNREAD_ALLOWED)
         return;
-    note_arrears(c);
+    (void)note_arrears(c);
     if (is_hopeless_monitor(c, limit)) {
         disconnect(c, "MONITOR fell behind while memory was full", conn_unread_bytes(c->conn));
         return;

@@ -2,7 +2,8 @@
  *
  * A client is *backed up* while its unread replies exceed both a megabyte and the free memory. Its requests then wait,
  * but they are still received, because many libraries send a whole pipeline before they read. A client that has stopped
- * altogether is disconnected once the memory is needed.
+ * altogether is disconnected once the memory is needed. A client with small replies is never backed up, because waiting
+ * would save no memory. Such writers may never read, and their last requests would then never run.
  *
  * Waiting does not bound the requests that have arrived, one large reply, or the output of a subscriber or of MONITOR.
  * Until such a client has read them or is disconnected, its buffers therefore do not count toward maxmemory, as far as
@@ -15,11 +16,16 @@
 
 enum { ARREARS_MAX = 64 }; /* Each write in a full cache looks at all of these clients. */
 
+struct arrears {
+    struct client *client;
+    uint64_t lapsed; /* the part of its allowance for small replies that it has left unused; see has_small_replies */
+};
+
 struct backpressure {
     struct list waiting;  /* of struct wait */
     usec_t began_at;      /* monotonic: when the output of a backed-up client last grew */
     bool awaits_a_reader; /* client_is_backed_up has returned true in this iteration */
-    struct client *in_arrears[ARREARS_MAX];
+    struct arrears in_arrears[ARREARS_MAX];
     int n_in_arrears;
     size_t spare;       /* how much of their buffers may exceed maxmemory, */
     usec_t spare_until; /* until this monotonic time */
