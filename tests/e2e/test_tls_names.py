@@ -38,7 +38,8 @@ def test_a_server_with_a_certificate_for_another_name_gets_no_password(start, tm
     with source.raw() as c:
         assert c.cmd("ACL", "SETUSER", "app", "on", ">password", "~*", "+@all") == b"OK"
     uri = f"rediss://app:password@localhost:{port}"
-    assert "the certificate is not for localhost" in slots("import", uri, f"127.0.0.1:{target.port}", code=1)
+    refusal = slots("import", uri, f"127.0.0.1:{target.port}", code=1)
+    assert "the certificate is not for localhost; give the server's name with --source-sni" in refusal
     assert "the certificate is not for" in slots("config", "-u", uri, "--cacert", at("ca.crt"), code=1)
     assert "the certificate is not for" in slots("config", "-u", uri, "--sni", "third.example", code=1)
     assert logins(source) == "None"

@@ -12,6 +12,7 @@ struct connection_options {
     uint32_t db;
     const char *user, *password; /* NULL if not given. They may point into `credentials`. */
     bool tls, insecure;
+    bool is_source; /* The names of these options begin with --source-. */
     const char *sni, *cacert, *cacertdir, *cert, *key, *ciphers, *ciphersuites; /* NULL if not given */
     char credentials[1024]; /* the decoded user and password of a URI */
     char given_host[256]; /* the operator's, if a tool may have replaced `host` with one that it has discovered */

@@ -180,8 +180,8 @@ static bool check_name(struct remote *c)
     struct buf names = BUF_INIT(BUF_UNLIMITED);
     EACH_NAME(c, name)
         (void)buf_printf(&names, "%s%s", names.n ? " or " : "", name);
-    fail(c, FAULT_DENIED, "TLS handshake: the certificate is not for %s; give the server's name with --sni",
-         buf_cstr(&names));
+    fail(c, FAULT_DENIED, "TLS handshake: the certificate is not for %s; give the server's name with %s",
+         buf_cstr(&names), c->dialer.options->is_source ? "--source-sni" : "--sni");
     buf_done(&names);
     return false;
 }

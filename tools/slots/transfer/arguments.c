@@ -155,6 +155,7 @@ static bool take_source(struct options *o)
     c->password = c->password && *c->password ? c->password : NULL;
     c->tls = c->cacert || c->cert || c->sni;
     c->insecure = o->server.insecure;
+    c->is_source = true;
     return set_address(c, o->nodes[0]);
 }
 
