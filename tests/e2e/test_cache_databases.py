@@ -197,3 +197,17 @@ def test_doctor_names_a_backlog_that_has_displaced_the_cache(start, args):
         assert "replication backlog of up to 64.0 MB" in finding["say"]
         assert c.cmd(*finding["do"].split()) == b"OK"
         wait_until(lambda: write(c, CACHE, "page", 50, size=10000) == 0, 60, what="writes are accepted again")
+
+
+def test_a_change_that_would_harm_a_full_server_needs_force(start):
+    server = start(conf="maxmemory 8mb\nmaxmemory-policy allkeys-lfu\n")
+    change = ["config", f"127.0.0.1:{server.port}", "set", "cache-databases"]
+    for databases in ("9", "", CACHE):      # The server is not full yet.
+        slots(*change, databases)
+    with server.raw() as c:
+        assert write(c, 0, "session", 100) == write(c, CACHE, "cached", 6000) == 0
+        assert "would reject writes" in slots(*change, "3,20", code=1)
+        assert "would evict keys of all databases" in slots(*change, "", code=1)
+        assert server.config("cache-databases") == str(CACHE)
+        slots(*change, f"1,{CACHE} 3")
+        slots(*change, "", "--force")

@@ -2,11 +2,13 @@
  * harm.h). It works on the settings that were read, because a trial could not undo an eviction or a lockout. */
 #include "harm.h"
 
+#include <limits.h>
 #include <math.h>
 #include <stdarg.h>
 #include <stdlib.h>
 
 #include "common/crc64.h"
+#include "common/num.h"
 #include "common/sha.h"
 #include "common/text.h"
 #include "secrets.h"
@@ -216,6 +218,41 @@ static bool exceeds_memory(const struct outlook *k, int i, struct buf *why)
                    evicts ? "evict keys" : "reject writes");
 }
 
+static bool is_nearly_full(const struct member *m)
+{
+    double used = info_number(m->info, "used_memory") - info_number(m->info, "mem_not_counted_for_evict");
+    return info_number(m->info, "maxmemory") > 0 && used > 0.95 * info_number(m->info, "maxmemory");
+}
+
+/* Also returns true for an invalid list, which the node will reject. */
+static bool lists_keys(struct bytes databases, const char *info)
+{
+    for (size_t from = 0, to = 0; from < databases.n; from = ++to) {
+        while (to < databases.n && !strchr(" ,", databases.p[to]))
+            to++;
+        int64_t db;
+        if (to > from && (!num_parse_i64(bytes_of(databases.p + from, to - from), &db) || db < 0 || db > INT_MAX ||
+                          info_next_database(info, (int)db) == db))
+            return true;
+    }
+    return false;
+}
+
+static bool misses_the_cache(const struct outlook *k, int i, struct buf *why)
+{
+    const struct member *m = k->change->fleet->members[i];
+    struct bytes databases = change_value(k->change, "cache-databases");
+    if (!k->after || !databases.p || !is_nearly_full(m) || !info_evicts(m->info))
+        return false;
+    if (databases.n)
+        return !bytes_eq(databases, settings_value(&k->directives->of[i], "cache-databases")) &&
+               !lists_keys(databases, m->info) &&
+               because(why, "%s is full and has no keys in those databases, so it would reject writes", m->address);
+    return info_number(m->info, "cache_databases") > 0 &&
+           !bytes_is(directive(k, i, "maxmemory-policy"), "noeviction") &&
+           because(why, "%s is full, so without cache-databases it would evict keys of all databases", m->address);
+}
+
 static bool lacks_replicas(const struct outlook *k, int i, struct buf *why)
 {
     const struct member *m = k->change->fleet->members[i];
@@ -310,7 +347,7 @@ static bool locks_out_operator(const struct outlook *k, int i, struct buf *why)
 }
 
 static bool (*const hazards[])(const struct outlook *, int node, struct buf *why) = {
-    exceeds_memory, lacks_replicas,   drops_clients,     starves_clients,
+    exceeds_memory, misses_the_cache, lacks_replicas,    drops_clients,      starves_clients,
     times_out,      loses_masteruser, stops_replication, locks_out_operator,
 };
 
