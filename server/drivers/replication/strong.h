@@ -28,7 +28,7 @@ bool strong_driver_hold_message(struct strong_driver *, struct bytes channel, st
 uint64_t strong_driver_held_messages(const struct strong_driver *); /* see held_messages_count */
 void strong_driver_send_messages(struct strong_driver *, held_messages_sender *, void *ctx); /* in each iteration */
 
-/* ---- for turn.c, in any mode: see replication/strong_expiry.h ---- */
+/* ---- for expiration.c, in any mode: see replication/strong_expiry.h ---- */
 bool strong_driver_may_defer_expiration(const struct strong_driver *);
 void strong_driver_set_expiration_deferred(struct strong_driver *, bool);
 
