@@ -954,3 +954,8 @@ void dispatch_shard_changed(struct dispatch *d)
 {
     wait_end_queue(&d->unserved);
 }
+
+bool dispatch_awaits_shard(const struct dispatch *d)
+{
+    return !list_empty(&d->unserved);
+}

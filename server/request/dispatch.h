@@ -94,6 +94,7 @@ struct guard *dispatch_guard(struct dispatch *);
 void dispatch_guard_released(struct dispatch *); /* some are no longer: who waits asks again */
 
 void dispatch_shard_changed(struct dispatch *); /* resumes the clients that wait because of gate_awaits_shard */
+bool dispatch_awaits_shard(const struct dispatch *); /* There are such clients. */
 
 /* ---- pauses: CLIENT PAUSE, and those that the node takes by itself. The strictest of all counts. ---- */
 enum pause_kind { PAUSE_NONE, PAUSE_WRITE, PAUSE_ALL };

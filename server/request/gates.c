@@ -11,7 +11,7 @@
 #include "server/clients/acl_log.h"
 #include "server/base/call.h"
 #include "server/request/debugging.h"
-#include "server/request/dispatch_inner.h"
+#include "server/request/dispatch.h"
 #include "server/clients/guard.h"
 #include "server/clients/multi.h"
 #include "server/clients/watch.h"
@@ -477,11 +477,6 @@ bool gate_awaits_shard(struct client *client, const struct command_entry *cmd, i
 {
     return awaits_shared_table(client, cmd, argc, argv) || awaits_strong_shard(client, cmd, argc, argv) ||
            awaits_first_sync(client, cmd, argc, argv);
-}
-
-bool gate_has_waiting_requests(struct node *node)
-{
-    return !list_empty(&node_dispatch(node)->unserved);
 }
 
 /* ---- routing ---- */

@@ -26,7 +26,6 @@ bool gate_role_allows(struct client *, const struct command_entry *);
 /* Strong mode would refuse the request now, but probably not in a moment, or a master is catching up with the shared
  * users and settings. The request should therefore wait. `cmd` may be NULL. */
 bool gate_awaits_shard(struct client *, const struct command_entry *cmd, int argc, const struct bytes *argv);
-bool gate_has_waiting_requests(struct node *); /* because of gate_awaits_shard */
 /* The command's flags. A script that declares flags, or a function, has those of a command that does the same. */
 unsigned gate_command_flags(struct node *, const struct command_entry *, int argc, const struct bytes *argv);
 /* Whether a script may run here and now, by what it says of itself (flags: enum script_flags of scripting.h): the error

@@ -215,7 +215,8 @@ static void resume_expired_reads(struct strong_driver *s)
 static void report_waiting_reads(struct strong_driver *s)
 {
     struct replication *r = replication_of(s);
-    if ((node_gates(s->node) & GATE_EXPIRY) && gate_has_waiting_requests(s->node) && repl_note_waiting_read(r->machine))
+    if ((node_gates(s->node) & GATE_EXPIRY) && dispatch_awaits_shard(node_dispatch(s->node)) &&
+        repl_note_waiting_read(r->machine))
         repl_heard_kind(r, REPL_TICK);
 }
 
