@@ -708,13 +708,6 @@ static inline bool step_stream(struct dispatch *d, struct request *r, bool held)
     return false;
 }
 
-/* SPUBLISH counts the subscribers of all gateways, on any port. */
-static inline bool lacks_counts(const struct dispatch *d, const struct request *r)
-{
-    return __builtin_expect(d->awaiting_counts != NULL, 0) && r->keys_n && command_is(r->cmd, "spublish") &&
-           !dispatch_is_busy(d);
-}
-
 /* Takes the next request off the queue and decides: run it, keep it for later, or drop it. Returns the number of
  * requests that it has taken, which is more than one only for a bundle. The prefetched ones end at `fetched`. */
 static __attribute__((noinline)) unsigned step(struct dispatch *d, struct request *r, const struct request *fetched)
@@ -736,8 +729,8 @@ static __attribute__((noinline)) unsigned step(struct dispatch *d, struct reques
         unsigned ended = client_is_gateway(client) ? (held ? 0 : step_gateway(d, r)) : step_stream(d, r, held);
         if (ended)
             return ended;
-    } else if (lacks_counts(d, r) && !(client->flags & stop)) {
-        wait_yield(client, d->awaiting_counts);
+    } else if (__builtin_expect(d->awaiting_counts != NULL, 0) && !(client->flags & stop)) {
+        (void)publishers_hold_for_counts(d, client, r->cmd);
     }
     if (__builtin_expect(requests_may_wait(d), 0) && !(client->flags & stop) && !hold_if_needed(d, r))
         return 1;
@@ -756,9 +749,10 @@ static __attribute__((noinline)) unsigned step(struct dispatch *d, struct reques
 
 /* ---- a series of data commands from one client ---- */
 
-static inline bool is_data_command(const struct dispatch *d, const struct request *r)
+/* SPUBLISH may have to wait in `step`. */
+static inline bool is_data_command(const struct request *r)
 {
-    return only_works_on_keys(r) && !r->blobs && !lacks_counts(d, r);
+    return only_works_on_keys(r) && !(r->cmd->row->flags & CMD_PUBSUB) && !r->blobs;
 }
 
 /* Whether `step` and the end of a request have nothing to do but to run it. */
@@ -807,7 +801,7 @@ static inline bool continues_series(struct dispatch *d, const struct series *s, 
         return false;
     if (__builtin_expect(repeats_previous(d, s, r), 1))
         return find_series_slot(d, r, ret_slot);
-    return is_data_command(d, r) && find_series_slot(d, r, ret_slot) && is_ordinary(d, r, *ret_slot);
+    return is_data_command(r) && find_series_slot(d, r, ret_slot) && is_ordinary(d, r, *ret_slot);
 }
 
 static __attribute__((noinline)) void count_writes(const struct request *first, const struct request *last)
@@ -828,7 +822,7 @@ static inline unsigned run_series(struct dispatch *d, struct request *first, con
     struct client *client = first->client;
     struct request *r = first;
     int slot;
-    if (!is_data_command(d, r) || !series_may_begin(d, client) || !find_series_slot(d, r, &slot) ||
+    if (!is_data_command(r) || !series_may_begin(d, client) || !find_series_slot(d, r, &slot) ||
         (walk_concerns(d, r) && dispatch_walk_may_hold(d, r)))
         return 0;
     client->gathered--;

@@ -101,7 +101,29 @@ void publishers_charge(struct dispatch *d, size_t bytes)
     shares_charge(&d->shares, actor ? actor->id : 0, bytes);
 }
 
+/* On the normal port, only SPUBLISH counts them, and a read-only script cannot call it. */
+static bool may_count(void *client, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    const unsigned flags = cmd->row->flags;
+    if (client_is_gateway(client))
+        return (flags & CMD_SCRIPT) || (flags & (CMD_PUBSUB | CMD_NOSCRIPT)) == CMD_PUBSUB;
+    return (flags & (CMD_SCRIPT | CMD_READ)) == CMD_SCRIPT || ((flags & CMD_PUBSUB) && command_is(cmd, "spublish"));
+}
+
+bool publishers_may_count(struct client *client, const struct command_entry *cmd)
+{
+    return cmd && (command_is_exec(cmd) ? multi_any(client, may_count, client) : may_count(client, cmd, 0, NULL));
+}
+
 void publishers_await_counts(struct dispatch *d, struct list *queue)
 {
     d->awaiting_counts = queue;
+}
+
+bool publishers_hold_for_counts(struct dispatch *d, struct client *client, const struct command_entry *cmd)
+{
+    if (!d->awaiting_counts || dispatch_is_busy(d) || !publishers_may_count(client, cmd))
+        return false;
+    wait_yield(client, d->awaiting_counts);
+    return true;
 }

@@ -1,8 +1,11 @@
 /* Backpressure for publishers: requests that may publish wait while the cluster bus has a backlog. */
 #pragma once
 
+#include <stdbool.h>
 #include <stddef.h>
 
+struct client;
+struct command_entry;
 struct dispatch;
 struct list;
 
@@ -19,5 +22,9 @@ void publishers_set_pressure(struct dispatch *, enum publish_pressure, size_t re
 void publishers_begin_round(struct dispatch *);        /* The links have made up for the previous one. */
 void publishers_charge(struct dispatch *, size_t bytes); /* The running request has published a message. */
 
-/* While this node may lack changes of other gateways' subscriptions, SPUBLISH waits in this queue. NULL ends that. */
+/* Returns true if the request may count the subscribers of other gateways. The command may be NULL. */
+bool publishers_may_count(struct client *, const struct command_entry *);
+/* While this node may lack changes of those subscriptions, such requests wait in this queue. NULL ends that. */
 void publishers_await_counts(struct dispatch *, struct list *queue);
+/* Makes the client wait in that queue if its request must, and then returns true. */
+bool publishers_hold_for_counts(struct dispatch *, struct client *, const struct command_entry *);

@@ -260,20 +260,30 @@ def test_a_message_counts_the_newest_of_frequently_changing_subscriptions(curren
     eventually_exact(counts_it)
 
 
-@pytest.mark.parametrize("port", ["gateway", "raw"])
-def test_a_shard_message_does_not_count_a_subscriber_whose_leaving_was_deferred(current, connect, port):
+SPUBLISH_IN = {
+    "command": lambda c, channel: c.cmd("SPUBLISH", channel, "m"),
+    "script": lambda c, channel: c.cmd("EVAL", "return redis.call(ARGV[1], KEYS[1], 'm')", 1, channel, "SPUBLISH"),
+    "transaction": lambda c, channel: c.cmd("EXEC")[0],
+}
+
+
+@pytest.mark.parametrize("port, form", [("gateway", "command"), *(("raw", form) for form in SPUBLISH_IN)])
+def test_a_shard_message_does_not_count_a_subscriber_whose_leaving_was_deferred(current, connect, port, form):
     master, replica = current
     subscriber = connect(replica)
 
     def counts_nobody(n):
-        churn(subscriber)
-        counts = []
-        for channel in f"{n}a", f"{n}b", f"{n}c":
-            assert pipeline(subscriber, [*CHURN * 20, ["SSUBSCRIBE", channel], ["SUNSUBSCRIBE"]])[-1][2] == 0
-            counts.append(publisher.cmd("SPUBLISH", channel, "m"))
-        return counts == [0, 0, 0]
-    with getattr(master, port)() as publisher:
-        eventually_exact(counts_nobody)
+        with contextlib.ExitStack() as stack:
+            publishers = {f"{n}{name}": stack.enter_context(getattr(master, port)()) for name in "abc"}
+            for channel, c in publishers.items() if form == "transaction" else []:
+                assert pipeline(c, [["MULTI"], ["SPUBLISH", channel, "m"]]) == [b"OK", b"QUEUED"]
+            churn(subscriber)
+            counts = []
+            for channel, c in publishers.items():
+                assert pipeline(subscriber, [*CHURN * 20, ["SSUBSCRIBE", channel], ["SUNSUBSCRIBE"]])[-1][2] == 0
+                counts.append(SPUBLISH_IN[form](c, channel))
+            return counts == [0, 0, 0]
+    eventually_exact(counts_nobody)
 
 
 def test_a_master_publishes_although_a_replica_has_frozen_with_deferred_subscriptions(current, connect):

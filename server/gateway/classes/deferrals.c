@@ -5,10 +5,8 @@
  * these permissions, and waits until the gateways have sent their batches. */
 #include "server/gateway/classes/inner.h"
 
-#include "server/clients/multi.h"
 #include "server/gateway/classes/reports.h"
 #include "server/gateway/inner.h"
-#include "server/request/dispatch.h"
 #include "server/request/publishers.h"
 
 void deferral_grant(struct client *session, uint64_t request)
@@ -35,21 +33,11 @@ void deferral_end(struct client *session)
     wait_end_queue(&all->awaiting_counts);
 }
 
-static bool may_count(void *unused, const struct command_entry *cmd, int argc, const struct bytes *argv)
-{
-    return (cmd->row->flags & CMD_SCRIPT) || (cmd->row->flags & (CMD_PUBSUB | CMD_NOSCRIPT)) == CMD_PUBSUB;
-}
-
 bool gateway_awaits_counts(struct client *c, const struct command_entry *cmd)
 {
-    struct gateway_classes *all = node_classes(c->node);
-    if (!cmd || !(command_is_exec(cmd) ? multi_any(c, may_count, NULL) : may_count(NULL, cmd, 0, NULL)))
-        return false;
-    all->counts_until = classes_now(all->node) + DEFERRAL_PAUSE_US;
-    if (list_empty(&all->deferring) || dispatch_is_busy(node_dispatch(all->node)))
-        return false;
-    wait_yield(c, &all->awaiting_counts);
-    return true;
+    if (publishers_may_count(c, cmd))
+        node_classes(c->node)->counts_until = classes_now(c->node) + DEFERRAL_PAUSE_US;
+    return publishers_hold_for_counts(node_dispatch(c->node), c, cmd);
 }
 
 void deferrals_recall(struct gateway_classes *all)
