@@ -8,6 +8,7 @@
 #include "server/request/upcalls.h"
 #include "server/clients/guard.h"
 #include "server/clients/multi.h"
+#include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/request/route.h"
 #include "server/request/scripting.h"
@@ -46,6 +47,9 @@ static bool transaction_awaits_failover(const struct dispatch *d, const struct r
 bool dispatch_pause_applies(const struct dispatch *d, const struct request *r)
 {
     if (d->pause == PAUSE_NONE || client_is_replica(r->client))
+        return false;
+    /* A strong shard would stall until it has dropped a member that applies nothing. */
+    if (client_is_master(r->client) && node_options(d->node)->replication.strong)
         return false;
     /* The node's own pauses are about clients: the stream of a new master goes on. */
     enum pause_kind kind = client_is_master(r->client) ? d->pause_of_streams : d->pause;

@@ -340,3 +340,13 @@ def test_a_replica_of_another_server_stays_outside(start: Start, program: str) -
         assert cmd(replica, "GET", "k") == b"1"
     finally:
         other.finish()
+
+
+@pytest.mark.parametrize("mode", ["WRITE", "ALL"])
+def test_a_paused_member_does_not_stall_its_shard(start: Start, mode: str) -> None:
+    master, replica = start_shard(start, timeout_ms=60000)
+    assert cmd(replica, "CLIENT", "PAUSE", 3600000, mode) == b"OK"
+    assert cmd(master, "SET", "k", 1) == b"OK"
+    if mode == "WRITE":
+        assert cmd(replica, "GET", "k") == b"1"
+    kill(replica)
