@@ -1,10 +1,13 @@
 /* Schedules active expiration: it keeps up with writers, and slows down for subscribers of its events. */
 #include "server/node_inner.h"
 
+#include "cluster/cluster.h"
 #include "common/memory/alloc.h"
+#include "server/base/call.h"
 #include "server/base/latency.h"
 #include "server/clients/pubsub.h"
 #include "server/disk/loading.h"
+#include "server/drivers/observer.h"
 #include "server/drivers/replication/replication.h"
 #include "server/drivers/replication/strong.h"
 #include "server/io.h"
@@ -17,14 +20,59 @@ static bool is_nearly_full(struct node *n)
     return limit && memory_counted(n) > limit - (limit / 32);
 }
 
-/* In strong mode, events wait for the commit. While a member holds that up, and for a moment afterward, even a healthy
- * subscriber reads nothing. */
+/* These commands delete every expired key that they meet. Unlike the others, they do not name those keys. */
+static bool is_scanning(struct node *n)
+{
+    const struct call *c = dispatch_current(n->dispatch);
+    return c && (command_is(c->cmd, "keys") || command_is(c->cmd, "scan") || command_is(c->cmd, "randomkey"));
+}
+
+/* No subscriber reads during a request, so one look at the laggards is enough for the rest of the iteration. */
+static bool must_defer_event(struct node *n)
+{
+    bool lags = state_of(n)->deferring_turn == io_stats(n->io)->turns ||
+                pubsub_slows_expiration(n->pubsub, io_now_monotonic(n->io));
+    return lags && !is_nearly_full(n);
+}
+
+void expiration_publish_event(struct node *n, enum pubsub_audience to, int db, enum notify_class class,
+                              const char *event, struct bytes key)
+{
+    struct node_state *s = state_of(n);
+    unsigned flags = ks_config(n->ks)->notify_flags;
+    if (deferred_events_any(&s->deferred_events)) /* The events of one key keep their order. */
+        deferred_events_publish_key(&s->deferred_events, n, key);
+    if (class != NOTIFY_EXPIRED || !is_scanning(n)) {
+        pubsub_keyspace_event(n->pubsub, to, flags, db, event, key);
+    } else if (must_defer_event(n)) {
+        deferred_events_add(&s->deferred_events, to, db, key);
+        s->deferring_turn = io_stats(n->io)->turns;
+        s->commit.awaited = -1;
+        io_wake(n->io);
+    } else {
+        pubsub_set_expiring(n->pubsub, true);
+        pubsub_keyspace_event(n->pubsub, to, flags, db, event, key);
+        pubsub_set_expiring(n->pubsub, false);
+    }
+}
+
+/* In strong mode, events wait for the commit. While a member holds that up or applies the deletions of a scan, and for
+ * a moment afterward, even a healthy subscriber reads nothing. */
 static bool events_await_commit(struct node *n, usec_t now)
 {
-    enum { LATE_US = 250 * 1000 };
+    enum { LATE_US = 250 * 1000, AFTER_SCAN_US = 1000 * 1000 };
     struct node_state *s = state_of(n);
     const struct repl *machine = replication_machine(n->replication);
     struct strong_fence fence = repl_strong_fence(machine);
+    if (!fence.on)
+        s->commit.awaited = 0;
+    if (s->commit.awaited) {
+        s->commit.late_until = now + AFTER_SCAN_US;
+        if (s->commit.awaited < 0 && s->deferring_turn != io_stats(n->io)->turns) /* The machine has heard of it. */
+            s->commit.awaited = repl_last_change(machine);
+        if (s->commit.awaited > 0 && fence.commit >= s->commit.awaited)
+            s->commit.awaited = 0;
+    }
     if (!fence.on || fence.commit != s->commit.offset || fence.commit >= repl_last_change(machine)) {
         s->commit.offset = fence.commit;
         s->commit.advanced_at = now;
@@ -40,7 +88,8 @@ static bool subscribers_slow_expiration(struct node *n, usec_t now)
 {
     enum { PATIENCE_US = 60 * 1000 * 1000 };
     struct node_state *s = state_of(n);
-    bool keeps_pace = s->slowed_expiration.since && events_await_commit(n, now);
+    bool is_slowed = s->slowed_expiration.since || deferred_events_any(&s->deferred_events);
+    bool keeps_pace = is_slowed && events_await_commit(n, now);
     if (!(pubsub_slows_expiration(n->pubsub, now) || keeps_pace) || is_nearly_full(n))
         return false;
     s->slowed_expiration.is_refused |= !strong_driver_may_defer_expiration(n->strong);
@@ -69,7 +118,14 @@ static usec_t expiration_deadline(struct node *n, usec_t now, msec_t next)
         return now;
     state_of(n)->slowed_expiration.since = 0;
     state_of(n)->slowed_expiration.is_refused = false;
+    state_of(n)->commit.awaited = 0;
     return next == INT64_MAX ? INT64_MAX : now + (clock_duration_ms(next - wall) * 1000);
+}
+
+/* Returns the wall-clock time at which there is an event to publish or a key to delete. */
+static msec_t next_work_at(struct node *n)
+{
+    return deferred_events_any(&state_of(n)->deferred_events) ? 0 : ks_expire_due_at(n->ks);
 }
 
 static msec_t expire_for(struct node *n, usec_t budget_us)
@@ -81,6 +137,22 @@ static msec_t expire_for(struct node *n, usec_t budget_us)
     if (began)
         latency_event(n->latency, "expire-cycle", (clock_monotonic_us() - began) / 1000, io_now_wall(n->io) / 1000);
     return next;
+}
+
+/* Deferred events go first, because they are older. The slice that follows a slow scan can be very long. */
+static msec_t work_for(struct node *n, usec_t budget_us)
+{
+    enum { BATCH = 128 };
+    struct deferred_events *events = &state_of(n)->deferred_events;
+    if (!deferred_events_any(events))
+        return expire_for(n, budget_us);
+    usec_t end = clock_monotonic_us() + budget_us;
+    pubsub_set_expiring(n->pubsub, true);
+    do
+        deferred_events_publish(events, n, BATCH);
+    while (deferred_events_any(events) && clock_monotonic_us() < end && !pubsub_laggards(n->pubsub, LAG_EXPIRATION));
+    pubsub_set_expiring(n->pubsub, false);
+    return next_work_at(n);
 }
 
 /* A share of the time cannot keep up with every writer, because one iteration can run many pipelines or a long script.
@@ -118,19 +190,25 @@ static __attribute__((noinline)) usec_t expire_due_keys(struct node *n, usec_t n
     struct node_state *s = state_of(n);
     if (subscribers_slow_expiration(n, now)) {
         s->slowed_expiration.late_until = now + BATCH_INTERVAL_US + (now - s->slowed_expiration.since);
-        if (now < s->slowed_expiration.batch_at)
+        if (now < s->slowed_expiration.batch_at || s->commit.awaited) /* A batch would only pile up behind the scan. */
             return now + REVIEW_US;
         s->slowed_expiration.batch_at = now + BATCH_INTERVAL_US;
         /* One batch keeps a few expirations from waiting for a subscriber that lags for long. */
-        return expiration_deadline(n, now, expire_for(n, 1));
+        return expiration_deadline(n, now, work_for(n, 1));
     }
     enum work_kind kind = keep_up_expiration(n) ? WORK_URGENT : WORK_UPKEEP;
     usec_t slice_us = background_begin(n, &s->expiration, kind, ks_config(n->ks)->active_expire_effort);
     if (!slice_us)
         return now;
-    usec_t due = expiration_deadline(n, now, expire_for(n, slice_us));
+    usec_t due = expiration_deadline(n, now, work_for(n, slice_us));
     (void)background_end(n, &s->expiration, due == now);
     return due;
+}
+
+static bool is_leaving(struct node *n)
+{
+    const struct cluster *cluster = node_published(n)->cluster;
+    return (cluster && cluster_hands_over(cluster)) || drivers_activity(n).shutdown_pauses;
 }
 
 /* Removes what is due; returns the monotonic time of the next. */
@@ -138,8 +216,10 @@ usec_t turn_expire(struct node *n, usec_t now)
 {
     bool is_expiring = dispatch_paused(n->dispatch) == PAUSE_NONE && loading_state(n->loading) == LOADING_NONE;
     usec_t due = INT64_MAX;
+    if (!is_expiring && is_leaving(n)) /* A successor would never publish these events. */
+        deferred_events_publish(&state_of(n)->deferred_events, n, SIZE_MAX);
     if (is_expiring) {
-        msec_t next = ks_expire_due_at(n->ks);
+        msec_t next = next_work_at(n);
         due = next > io_now_wall(n->io) / 1000 ? expiration_deadline(n, now, next) : expire_due_keys(n, now);
     }
     if (state_of(n)->slowed_expiration.late_until)

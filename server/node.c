@@ -56,7 +56,7 @@ static void on_notify(void *ctx, int db, enum notify_class class, const char *ev
     struct node *n = ctx;
     if (slot_events_withhold(n, db, class, event, key))
         return;
-    pubsub_keyspace_event(n->pubsub, gateway_event_audience(n, key), ks_config(n->ks)->notify_flags, db, event, key);
+    expiration_publish_event(n, gateway_event_audience(n, key), db, class, event, key);
     dispatch_retarget(n->dispatch);
 }
 
@@ -274,6 +274,7 @@ int node_new(struct config *config, struct options *options, int argc, char **ar
 {
     struct node *n = &((struct node_state *)mem_zalloc(sizeof(struct node_state)))->node;
     n->published = &state_of(n)->published;
+    deferred_events_init(&state_of(n)->deferred_events);
     n->config = config;
     n->options = options;
     n->pid = process_id();
@@ -300,6 +301,7 @@ void node_free(struct node *n)
     if (!n)
         return;
     phases_end(n);
+    deferred_events_done(&state_of(n)->deferred_events);
     for (char **a = n->argv; *a; a++)
         mem_free(*a);
     mem_free(n->argv);

@@ -1,5 +1,6 @@
 """Many keys expire at once while a subscriber listens to their events."""
 
+import collections
 import concurrent.futures
 import contextlib
 
@@ -18,13 +19,18 @@ ARGS = ["--notify-keyspace-events", "Ex", "--client-output-buffer-limit", "pubsu
 KEYS, NAME_BYTES = 30000, 1000
 
 
-def expire_at_once(server):
+def expire_at_once(server, *requests):
+    """The requests run before active expiration has begun. Returns the first reply."""
     with server.raw(timeout=60) as c:
         assert c.cmd("DEBUG", "SET-ACTIVE-EXPIRE", 0) == b"OK"
         fill = "local name = KEYS[1] .. string.rep('k', ARGV[2]) for i = 1, ARGV[1] do redis.call('SET', name .. i, 1, 'PX', 1) end"
         for part in range(10):
             assert c.cmd("EVAL", fill, 1, "{b}%d" % part, KEYS // 10, NAME_BYTES) is None
-        assert c.cmd("DEBUG", "SET-ACTIVE-EXPIRE", 1) == b"OK"
+        pass_time(0.01)
+        c.send(b"".join(map(encode, [*requests, ["DEBUG", "SET-ACTIVE-EXPIRE", 1]])))
+        replies = [c.read() for _ in range(len(requests) + 1)]
+        assert replies[-1] == b"OK"
+        return replies[0]
 
 
 def subscribe(c):
@@ -60,6 +66,38 @@ def test_a_stalled_subscriber_does_not_stop_expiration(start):
         assert server.info("stats")["client_output_buffer_limit_disconnections"] == "1"
 
 
+@pytest.mark.parametrize("scan, reply", [(["SCAN", 0, "COUNT", 10 * KEYS], [b"0", []]), (["RANDOMKEY"], None)], ids=["SCAN", "RANDOMKEY"])
+def test_the_events_of_a_scan_follow_at_the_pace_of_the_subscriber(start, scan, reply):
+    server = start(ARGS)
+    with subscribe(server.raw(rcvbuf=1 << 16)) as subscriber:
+        assert expire_at_once(server, scan) == reply
+        read_slowly(subscriber)
+        assert subscriber.cmd("PING") == [b"pong", b""]
+
+
+def test_a_deferred_event_precedes_the_next_event_of_its_key(start):
+    server = start(ARGS)
+    server.config_set("notify-keyspace-events", "Kx")
+    names = [name.encode() for name in NAMES]
+    with server.raw(rcvbuf=1 << 16, timeout=60) as subscriber:
+        assert subscriber.cmd("PSUBSCRIBE", "__keyspace@0__:*")[2] == 1
+        expire_at_once(server, ["RANDOMKEY"], ["CONFIG", "SET", "notify-keyspace-events", "Kx$"],
+                       ["MSET", *(part for name in names for part in (name, 1))])
+        events = collections.defaultdict(list)
+        for _ in range(KEYS + len(names)):
+            _, _, channel, event = subscriber.read()
+            events[channel.partition(b":")[2]].append(event)
+        assert [events[name] for name in names] == [[b"expired", b"set"]] * len(names)
+
+
+def test_a_stalled_subscriber_does_not_keep_the_events_of_a_scan_in_memory(start):
+    server = start(ARGS)
+    with subscribe(server.raw(rcvbuf=1 << 16)):
+        assert expire_at_once(server, ["RANDOMKEY"]) is None
+        wait_until(lambda: int(server.info("memory")["used_memory"]) < KEYS * NAME_BYTES // 4, 60)
+        assert server.info("stats")["client_output_buffer_limit_disconnections"] == "1"
+
+
 # ---- Strong mode ----
 
 TIMEOUT_MS = 10000      # A heartbeat takes a tenth of this, and a lease needs three.
@@ -79,6 +117,16 @@ def test_a_subscriber_of_a_new_cluster_gets_every_event(port):
         connect = {"master": master.raw, "gateway_of_master": master.gateway, "gateway_of_replica": replica.gateway}[port]
         with subscribe(connect(rcvbuf=1 << 16)) as subscriber:
             expire_at_once(master)
+            read_slowly(subscriber)
+
+
+@pytest.mark.parametrize("port", ["master", "gateway_of_replica"])
+def test_keys_does_not_disconnect_a_subscriber_of_a_new_cluster(port):
+    with started(3, [*DURABLE, *ARGS, "--strong-timeout", 60000, "--cluster-node-timeout", 60000], kind=GatewayCluster) as cluster:
+        ensure(cluster.nodes)
+        master, replica, _ = wait_shard(cluster.nodes)
+        with subscribe((master.raw if port == "master" else replica.gateway)(rcvbuf=1 << 16)) as subscriber:
+            assert expire_at_once(master, ["KEYS", "*"]) == []
             read_slowly(subscriber)
 
 
