@@ -5,12 +5,13 @@
 
 /* ---- on a master ---- */
 
-/* A member without a connection receives no deletions anyway. */
+/* A member without a connection receives no deletions anyway. One that has just connected, as after a handover, gives
+ * its answer with its first acknowledgment, and has no lease from this connection before that. */
 bool repl_may_defer_expiration(const struct repl *r)
 {
     LIST_EACH(&r->replicas, n) {
         const struct replica *p = LIST_ITEM(n, struct replica, in_list);
-        if (!p->strong.allows_deferral && strong_member_of(r, p) == REPL_MEMBER_FULL)
+        if (p->strong.acked && !p->strong.allows_deferral && strong_member_of(r, p) == REPL_MEMBER_FULL)
             return false;
     }
     return true;

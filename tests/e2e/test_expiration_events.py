@@ -130,6 +130,18 @@ def test_keys_does_not_disconnect_a_subscriber_of_a_new_cluster(port):
             read_slowly(subscriber)
 
 
+def test_the_slowdown_continues_after_a_handover():
+    with started(3, [*DURABLE, *ARGS, "--strong-timeout", TIMEOUT_MS, "--cluster-node-timeout", 30000], kind=GatewayCluster) as cluster:
+        ensure(cluster.nodes)
+        master, replica, successor = wait_shard(cluster.nodes)
+        with subscribe(replica.gateway(rcvbuf=1 << 16)) as subscriber:
+            expire_at_once(master)
+            read_slowly(subscriber, SOME)
+            assert successor.cmd("CLUSTER", "FAILOVER") == b"OK"
+            read_slowly(subscriber, KEYS - SOME, pause=0.02)
+            wait_until(successor.is_master, 60)
+
+
 @contextlib.contextmanager
 def slowed_shard(start):
     """The keys have expired before the replica's lease began, and the subscriber has read SOME of their events."""
