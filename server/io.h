@@ -310,6 +310,8 @@ void conn_pause_input(struct conn *, bool pause);
  * the peer disconnects. Afterward, each iteration reads a limited amount for as long as the peer keeps sending. */
 void conn_set_behind(struct conn *, bool behind);
 void conn_unpace(struct conn *); /* lifts that limit until the next conn_set_behind */
+/* Postpones `closed` like conn_set_behind, but the connection is still read. */
+void conn_set_pending(struct conn *, bool pending);
 /* Large values: the next n bytes of the stream go to dst (input already delivered is not meant: the node copied that).
  * Until all n have come or the conn closes, `input` is not called; dst must live that long. */
 void conn_recv_into(struct conn *, char *dst, size_t n);

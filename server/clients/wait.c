@@ -94,11 +94,19 @@ bool wait_is_yield(const struct client *c)
     return wait_of(c, &yielded) || wait_of(c, &stalled);
 }
 
-static const struct wait_kind for_reader = { .size = sizeof(struct wait) };
+static void end_wait_for_reader(struct wait *w)
+{
+    if (w->client->conn)
+        conn_set_pending(w->client->conn, false);
+}
 
+static const struct wait_kind for_reader = { .size = sizeof(struct wait), .release = end_wait_for_reader };
+
+/* The end of the input can arrive when the last reply has just left. The waiting requests must still run. */
 void wait_for_reader(struct client *c, struct list *queue)
 {
     list_push_back(queue, &begin(c, &for_reader)->in_queue);
+    conn_set_pending(c->conn, true);
 }
 
 bool wait_is_for_reader(const struct client *c)

@@ -15,7 +15,7 @@
  * can destroy the last reply before the peer read it. Refused peers skip it: close_delay.c keeps their
  * sockets. The owner hears `closed` once, at the end of the turn in which CLOSING or LINGERING
  * began. A receive into the owner's own memory delays that until the kernel gave it back, and
- * conn_set_behind until the owner has executed its input. */
+ * conn_set_behind or conn_set_pending until the owner has executed its input. */
 #include "server/loop/loop.h"
 
 #include <errno.h>
@@ -294,7 +294,8 @@ static void output_finished(struct conn *c)
 
 static bool has_finished(const struct conn *c)
 {
-    const uint32_t busy = CONN_LINGERING | CONN_CLOSING | CONN_SENDING | CONN_CONNECTING | CONN_BEHIND | CONN_AWAY;
+    const uint32_t busy = CONN_LINGERING | CONN_CLOSING | CONN_SENDING | CONN_CONNECTING | CONN_AWAY |
+                          CONN_BEHIND | CONN_PENDING;
     return (c->flags & CONN_FINISHING) && !(c->flags & busy) && conn_out_bytes(c) == 0 &&
            (!c->secure || secure_is_idle(c));
 }
@@ -302,7 +303,7 @@ static bool has_finished(const struct conn *c)
 /* Requests that have arrived run even if the peer has gone, but not if the owner or the fence closed the connection. */
 static bool owner_needs_time(const struct conn *c)
 {
-    return (c->flags & CONN_BEHIND) && c->err != 0 && c->err != ECONNABORTED;
+    return (c->flags & (CONN_BEHIND | CONN_PENDING)) && c->err != 0 && c->err != ECONNABORTED;
 }
 
 static bool needs_cancel(const struct conn *c)
@@ -719,6 +720,13 @@ void conn_set_behind(struct conn *c, bool behind)
         return;
     conn_unlimit_time(c); /* The peer gets the full time to read the last replies. */
     finish(c);
+}
+
+void conn_set_pending(struct conn *c, bool pending)
+{
+    flag_set(c, CONN_PENDING, pending);
+    if (!pending && conn_is_closing(c) && (c->flags & CONN_OWNED))
+        ending_push(c);
 }
 
 void conn_unpace(struct conn *c)

@@ -111,6 +111,7 @@ enum conn_flag {
     CONN_WITHHELD = 1 << 27,    /* conn_withhold_output */
     CONN_LEAVING = 1 << 28,     /* it goes to a lane as soon as the backend has ended its receive */
     CONN_AWAY = 1 << 29,        /* a lane has its socket and its TLS state */
+    CONN_PENDING = 1 << 30,     /* conn_set_pending */
 };
 
 struct conn {

@@ -225,6 +225,17 @@ def test_held_requests_run_after_the_client_has_closed_its_sending_side(start):
         assert (c.read_all() == (b"*100\r\n" + HUNDRED_VALUES) * 300 + b"+OK\r\n") is True
 
 
+def test_held_requests_run_if_the_input_ends_just_as_the_replies_have_left(start):
+    server = start(["--maxmemory-policy", "noeviction"])
+    assert server.redis().set("large", b"x" * MB)
+    server.config_set("maxmemory", 1)
+    for _ in range(30):
+        with server.raw() as c:
+            c.send(encode(["GET", "large"]) * 3 + encode(["PING"]))
+            c.socket.shutdown(socket.SHUT_WR)
+            assert c.read_all()[-7:] == b"+PONG\r\n"
+
+
 def test_requests_are_not_held_without_maxmemory(server):
     fill(server.port, 100)
     with connect(server.port) as c:
