@@ -56,6 +56,16 @@ void expiration_publish_event(struct node *n, enum pubsub_audience to, int db, e
     }
 }
 
+/* An event that followed the write of a new key would seem to be about that key, even if the write has no event of its
+ * own. A scan touches only the keys that it deletes. */
+void expiration_key_touched(struct node *n, struct bytes key)
+{
+    if (!key.p || is_scanning(n))
+        return;
+    deferred_events_publish_key(&state_of(n)->deferred_events, n, key);
+    dispatch_retarget(n->dispatch);
+}
+
 /* In strong mode, events wait for the commit. While a member holds that up or applies the deletions of a scan, and for
  * a moment afterward, even a healthy subscriber reads nothing. */
 static bool events_await_commit(struct node *n, usec_t now)

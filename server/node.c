@@ -74,6 +74,8 @@ static __attribute__((noinline)) void tell_key_observers(struct node *n, struct 
     struct guard *guard = dispatch_guard(n->dispatch);
     if (guard_keys(guard) > 0)
         guard_touched(guard, key);
+    if (deferred_events_any(&state_of(n)->deferred_events))
+        expiration_key_touched(n, key);
 }
 
 static inline void count_change(struct node *n, struct db *db, struct bytes key)
@@ -92,7 +94,7 @@ static void on_touched(void *ctx, struct db *db, struct bytes key)
     if (n->changes)
         count_change(n, db, key);
     if (watch_keys(n->watches) > 0 || tracking_active(n->tracking) || blocked_clients(n->blocked) > 0 ||
-        guard_keys(dispatch_guard(n->dispatch)) > 0)
+        guard_keys(dispatch_guard(n->dispatch)) > 0 || deferred_events_any(&state_of(n)->deferred_events))
         tell_key_observers(n, db, key);
 }
 

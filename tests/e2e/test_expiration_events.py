@@ -90,6 +90,15 @@ def test_a_deferred_event_precedes_the_next_event_of_its_key(start):
         assert [events[name] for name in names] == [[b"expired", b"set"]] * len(names)
 
 
+def test_a_deferred_event_precedes_a_write_of_its_key_that_has_no_event(start):
+    server = start(ARGS)
+    with subscribe(server.raw(rcvbuf=1 << 16, timeout=60)) as subscriber:
+        expire_at_once(server, ["RANDOMKEY"], ["MSET", *(part for name in NAMES for part in (name, 1))],
+                       ["PUBLISH", "__keyevent@0__:expired", "written"])
+        earlier = set(iter(lambda: subscriber.read()[2].decode(), "written"))
+        assert len(set(NAMES) - earlier) == 0
+
+
 def test_a_stalled_subscriber_does_not_keep_the_events_of_a_scan_in_memory(start):
     server = start(ARGS)
     with subscribe(server.raw(rcvbuf=1 << 16)):
