@@ -1,11 +1,14 @@
 """The replica port looks like a replica of a standalone server, on any node."""
 
+import re
+
 import pytest
 
 import releases
 from discovery_harness import NAME, DiscoveryCluster, discovery_cluster, fields, follow, meet, refuses, wait_listed, wait_named
 from gateway_harness import frozen, key_on
 from harness import Closed, Error, encode, free_port, wait_until
+from network import private_network
 from strong_harness import wait_serving
 from tls_harness import TlsRaw, context, tls_args
 
@@ -221,14 +224,16 @@ def test_reads_in_strong_mode_see_every_acknowledged_write():
 
 def test_a_replica_without_a_lease_forwards_a_read_instead_of_holding_its_reply():
     """A held reply would be discarded, with its connection, once the replica learns that the master has dropped it."""
-    with discovery_cluster(["--strong", "yes", "--strong-timeout", 1000, "--cluster-node-timeout", 15000]) as cluster:
+    args = ["--strong", "yes", "--strong-timeout", 1000, "--cluster-node-timeout", 15000]
+    with private_network() as network, discovery_cluster(args) as cluster:
         master, replica, other = cluster.nodes
         with master.gateway() as writer, replica.reader() as c:
             wait_serving(master, replica, other)
             assert writer.cmd("INCR", "n") == 1 and c.cmd("GET", "n") == b"1"
-            assert replica.cmd("CLIENT", "PAUSE", 60000, "WRITE") == b"OK"     # It applies no writes, as on a slow link.
+            stream_port, = re.findall(rb"laddr=\S+:(\d+)", replica.cmd("CLIENT", "LIST", "TYPE", "master"))
+            network.cut_port("127.0.0.1", int(stream_port))
             assert writer.cmd("INCR", "n") == 2 and c.cmd("GET", "n") == b"2"
-            assert replica.cmd("CLIENT", "UNPAUSE") == b"OK"
+            network.heal()
 
 
 def test_with_a_second_shard_it_forwards_and_discovery_follows_slot_0():
