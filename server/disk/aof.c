@@ -7,6 +7,7 @@
 
 #include "common/memory/alloc.h"
 #include "common/assert.h"
+#include "common/durable.h"
 #include "common/log.h"
 #include "common/stat_rows.h"
 #include "server/disk/upcalls.h"
@@ -163,14 +164,22 @@ static int open_last(struct aof *a)
     return r;
 }
 
+static int save_first_base(struct aof *a)
+{
+    int r = save_base_now(a, "server start");
+    return saving_lacks_space(r) && aof_choice_make_room(a) ? save_base_now(a, "server start") : r;
+}
+
 static int open_files(struct aof *a)
 {
     if (!a->config->appendonly || a->state == AOF_BEGINS) /* switched on while other data were loaded: a base follows */
         return 0;
     int r = aof_files_prepare(&a->files);
-    if (r == 0 && (aof_files_empty(&a->files) || a->choice.is_skipped))
-        r = save_base_now(a, "server start");
-    if (a->choice.is_skipped && saving_lacks_space(r)) { /* Turning the file off may have been the remedy for that. */
+    bool needs_base = aof_files_empty(&a->files) || a->choice.is_skipped;
+    if (r == 0 && needs_base)
+        r = save_first_base(a);
+    /* The snapshot's data can still be read. Turning the file off may have been the remedy for the full disk. */
+    if (needs_base && saving_lacks_space(r) && file_fingerprint(saving_path(node_saving(a->node)))) {
         aof_note_error(a, r, "creating");
         aof_spoil(a, r);
         aof_resume(a);

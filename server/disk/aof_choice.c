@@ -199,6 +199,26 @@ void aof_choice_started(struct aof *a)
         a->choice.log_size = aof_files_size_on_disk(&a->files);
 }
 
+/* The new base would delete a superseded log anyway. Without a manifest, the next start loads the snapshot too. */
+bool aof_choice_make_room(struct aof *a)
+{
+    struct aof_choice *c = &a->choice;
+    if (!c->is_skipped)
+        return false;
+    if (c->has_own_writes || a->config->aof_disable_auto_gc) {
+        log_warning("The previous append-only file was not loaded, and takes %" PRIu64 " bytes. To make room for the "
+                    "new one, move %s to another disk, or delete it if you do not need its writes.",
+                    c->log_size, a->config->appenddirname);
+        return false;
+    }
+    if (aof_files_remove(&a->files) < 0)
+        return false;
+    log_warning("Deleted the append-only file that %s has superseded, to make room for the new one.", snapshot_path(a));
+    c->note = (struct aof_note){ 0 };
+    c->log_size = 0;
+    return true;
+}
+
 /* ---- while the server runs ---- */
 
 void aof_choice_log_ended(struct aof *a)

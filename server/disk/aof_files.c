@@ -404,6 +404,22 @@ void aof_files_clean(struct aof_files *f)
     (void)write_manifest(f);
 }
 
+/* The manifest goes first, because one that names a missing file prevents the start. */
+int aof_files_remove(struct aof_files *f)
+{
+    int r = io_unlink(manifest_path(f));
+    if (r == 0)
+        r = durable_sync_folder_of(manifest_path(f));
+    if (r < 0)
+        return r;
+    for (size_t i = 0; i < f->manifest.n; i++)
+        (void)io_unlink(aof_files_path(f, f->manifest.files[i].name));
+    aof_manifest_done(&f->manifest);
+    f->comment[0] = '\0';
+    note_manifest(f);
+    return 0;
+}
+
 /* The early incr gets its number, or loses it again. */
 static int number_early(struct aof_files *f, int64_t seq, bool back)
 {

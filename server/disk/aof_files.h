@@ -60,5 +60,6 @@ int aof_files_check_base(struct aof_files *, int64_t seq, bool as_commands, uint
 /* The base is there, and is what was before the incr `first_incr`: the older files become history. `early`: that incr
  * is the one of aof_files_open_early, which gets its number here. */
 int aof_files_take_base(struct aof_files *, int64_t seq, bool as_commands, int64_t first_incr, bool early);
+int aof_files_remove(struct aof_files *); /* Deletes the manifest and all files, and returns 0 or -errno. */
 void aof_files_drop_unfinished(struct aof_files *); /* what a crash in the middle of a rewrite left */
 void aof_files_clean(struct aof_files *); /* history goes, unless aof-disable-auto-gc */

@@ -137,6 +137,7 @@ bool aof_checkpoint_releases_files_before(struct aof *, int64_t sequence);
 
 /* ---- aof_choice.c ---- */
 void aof_choice_started(struct aof *);      /* The data has been loaded. */
+bool aof_choice_make_room(struct aof *);    /* Returns true if it has deleted a log that was skipped at the start. */
 void aof_choice_log_ended(struct aof *);    /* The files in the manifest get no further changes. */
 void aof_choice_switched_off(struct aof *); /* after that, if the state is now AOF_OFF */
 /* Calls aof_files_take_base with the right comment, and first sets the old files aside if they have writes of their

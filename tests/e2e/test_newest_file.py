@@ -1,5 +1,6 @@
 """After `appendonly` has changed, a server starts from the newer of its two files, and destroys no write of the other."""
 
+import os
 import pathlib
 import shutil
 
@@ -65,7 +66,7 @@ def test_a_server_that_skips_its_log_starts_without_room_for_a_new_one(start, tm
         args = [*ON, "--dir", disk.directory("node")]
         server = start(args, launcher=disk.launcher)
         server.config_set("appendonly", "no")
-        write(server, "a")
+        assert ask(server, "SET", "a", os.urandom(100000)) == b"OK"
         server.stop()
         disk.fill()
         assert start_with(server, args) == "a"
@@ -75,6 +76,31 @@ def test_a_server_that_skips_its_log_starts_without_room_for_a_new_one(start, tm
         wait_until(lambda: "Background AOF rewrite finished successfully" in server.log())
         write(server, "b")
         assert restart(server, args, crash=True) == "ab"
+        server.stop()
+
+
+@pytest.mark.parametrize("has_own_writes", [False, True])
+def test_a_skipped_log_makes_room_for_the_new_one_unless_it_has_writes_of_its_own(start, tmp_path, has_own_writes):
+    with small_disk(tmp_path, "1m") as disk:
+        directory = ["--dir", disk.directory("node")]
+        server = start([*ON, *directory], launcher=disk.launcher)
+        for _ in range(3):
+            assert ask(server, "SET", "a", os.urandom(100000)) == b"OK"
+        if has_own_writes:
+            assert restart(server, [*OFF, *directory], crash=True) == ""
+        server.config_set("appendonly", "no")
+        assert ask(server, "MSET", "a", 1, "b", os.urandom(100000)) == b"OK"
+        server.stop()
+        disk.fill()
+        assert start_with(server, [*ON, *directory]) == "ab"
+        if has_own_writes:
+            assert "move appendonlydir to another disk" in server.log()
+            log = disk.view / "node/appendonlydir"
+            assert sum(file.stat().st_size for file in log.iterdir()) > 300000
+            shutil.rmtree(log)
+            wait_until(lambda: "Background AOF rewrite finished successfully" in server.log(), 60)
+        write(server, "c")
+        assert restart(server, [*ON, *directory], crash=True) == "abc"
         server.stop()
 
 
