@@ -12,7 +12,8 @@
  *                                    <-  PONG
  *
  * Only the last PONG counts as an answer. A refused node gets it too, and keeps this node in its table. Otherwise two
- * nodes that are told to meet each other could refuse each other in turn.
+ * nodes that are told to meet each other could refuse each other in turn. The exception is a node whose cluster
+ * competes with this one for slots, because it would believe this node's claims.
  *
  * Nodes that gossip or CLUSTER MEET names never pass through here, because this node connects to them itself. */
 #include "cluster/admission.h"
@@ -142,13 +143,35 @@ static void answer_challenge(struct cluster *c, struct cluster_link *l, const st
     buf_done(&proof);
 }
 
+/* A sender without slots still shows whether its cluster serves any. */
+static bool is_of_rival_cluster(const struct cluster *c, const struct frame *f)
+{
+    if (c->slots_assigned == CLUSTER_SLOTS && f->state == 0)
+        return true;
+    EACH_BIT(f->slots, slot)
+        if (slot_owner(c, slot))
+            return true;
+    return false;
+}
+
+static void take_refusal(struct cluster *c, struct cluster_link *l, const struct frame *f)
+{
+    struct cluster_node *n = l->node;
+    if (!node_is(n, CLUSTER_NODE_HANDSHAKE) || node_find(c, f->sender) || !is_of_rival_cluster(c, f))
+        return refusals_note(c, l, f, CLUSTER_REFUSAL_BY_PEER);
+    trace(c, CLUSTER_TRACE_WARNING,
+          "Node %.40s (%s:%d) has refused this node's MEET and belongs to another cluster with the same slots, so this "
+          "node has forgotten it. Check the address that was given to CLUSTER MEET.", f->sender, n->ip, f->port);
+    node_remove(c, n);
+}
+
 bool admission_take(struct cluster *c, struct cluster_link *l, const struct frame *f)
 {
     struct bytes line;
     if (!l->to || f->type != WIRE_PONG || wire_protocol(f) <= PROTOCOL_0_6 || !find_line(f, &line))
         return false;
     if (bytes_eq(line, NO))
-        refusals_note(c, l, f, CLUSTER_REFUSAL_BY_PEER);
+        take_refusal(c, l, f);
     else
         answer_challenge(c, l, f, line);
     return true;

@@ -4,7 +4,7 @@ import subprocess
 import pytest
 
 import releases
-from cluster import REDIS_CLI, REDIS_SERVER, Node
+from cluster import REDIS_CLI, REDIS_SERVER, Node, key_slot
 from harness import BINARY, wait_until
 from network import ip, private_network
 
@@ -64,8 +64,10 @@ def test_a_stranger_gets_neither_slots_nor_messages(node, login):
     member = node(*PASSWORD, login=["pw"]).take_all_slots()
     stranger = node(*(["--requirepass", *login] if login else []), login=login)
     assert stranger.cmd("CLUSTER", "SET-CONFIG-EPOCH", 7) == b"OK"
-    stranger.take_all_slots().meet(member)
+    stranger.meet(member)
     assert_refused(member, stranger)
+    wait_until(lambda: b"0-16383" in stranger.cmd("CLUSTER", "NODES"))
+    assert stranger.cmd("CLUSTER", "SETSLOT", key_slot("key"), "NODE", stranger.cmd("CLUSTER", "MYID")) == b"OK"
     assert member.cmd("PUBLISH", "channel", "secret") == 0
 
     def meets():
@@ -75,6 +77,29 @@ def test_a_stranger_gets_neither_slots_nor_messages(node, login):
     assert member.cmd("GET", "key") == str(member.port).encode() and not member.knows(stranger)
     assert b"publish_received" not in stranger.cmd("CLUSTER", "INFO")
     assert member.output().count(REFUSES) == stranger.output().count(WAS_REFUSED) == 1
+
+
+@pytest.mark.parametrize("has_slots", [True, False])
+def test_a_member_that_meets_another_cluster_by_mistake_keeps_its_slots(node, has_slots):
+    member = node(*PASSWORD, login=["pw"]).take_all_slots()
+    owner, slotless = (node("--requirepass", "other", login=["other"]) for _ in range(2))
+    assert owner.cmd("CLUSTER", "SET-CONFIG-EPOCH", 9) == b"OK"
+    owner.take_all_slots().meet(slotless)
+    assert_joined(owner, slotless)
+    wait_until(lambda: b"cluster_state:ok" in slotless.cmd("CLUSTER", "INFO"))
+    member.meet(owner if has_slots else slotless)
+    wait_until(lambda: WAS_REFUSED in member.output())
+    assert "belongs to another cluster" in member.output()
+    assert member.cmd("CLUSTER", "NODES").count(b"\n") == 1 and member.cmd("GET", "key") == str(member.port).encode()
+
+
+def test_nodes_with_different_slots_join_although_each_refuses_the_other(node):
+    one, other = node(*PASSWORD, login=["pw"]), node("--requirepass", "other", login=["other"])
+    assert one.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 99) == other.cmd("CLUSTER", "ADDSLOTSRANGE", 100, 16383) == b"OK"
+    one.meet(other)
+    assert_refused(other, one)
+    other.meet(one)
+    assert_joined(one, other)
 
 
 def test_any_password_of_any_user_who_may_run_meet_is_accepted(node):
