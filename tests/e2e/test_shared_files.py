@@ -146,6 +146,18 @@ def test_a_deleted_user_stays_deleted_if_only_the_disk_had_its_line():
         assert node.passwords() is None
 
 
+def test_a_reset_is_refused_if_the_files_of_a_node_would_stop_writes():
+    with template_cluster() as cluster:
+        master, replica, _ = nodes = cluster.nodes
+        share(master, "CONFIG", "SET", "maxmemory", "100mb", "hz", 20)
+        replica.edit({"maxmemory": "1000"})
+        refusal = slots("config", master.address, "reset", "hz", "maxmemory", code=1)
+        assert replica.address + " uses" in refusal and "--force" in refusal and limits(nodes) == [100] * 3
+        slots("config", master.address, "reset", "hz")
+        slots("config", master.address, "reset", "maxmemory", "--force")
+        wait_until(lambda: limits([replica]) == [0])
+
+
 def test_a_value_that_locks_out_all_clients_is_undone_by_a_line_with_the_default():
     with template_cluster() as cluster:
         master, replica, _ = nodes = cluster.nodes

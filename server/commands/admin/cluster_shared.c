@@ -80,7 +80,7 @@ static void put_item(void *listing, const struct shared_item *item)
     struct item_listing *l = listing;
     if (!(item->is_user ? l->shows_users : l->shows_directives))
         return;
-    resp_map(l->w, 7);
+    resp_map(l->w, 8);
     resp_bulk_str(l->w, "kind");
     resp_bulk_str(l->w, item->is_user ? "user" : "directive");
     resp_bulk_str(l->w, "name");
@@ -95,6 +95,8 @@ static void put_item(void *listing, const struct shared_item *item)
     resp_bulk_str(l->w, item->place);
     resp_bulk_str(l->w, "line-differs");
     resp_int(l->w, item->line_differs);
+    resp_bulk_str(l->w, "files-value");
+    resp_bulk(l->w, item->files_value);
     l->n++;
 }
 

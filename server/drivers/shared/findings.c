@@ -138,6 +138,7 @@ static void list_key(const struct lister *l, const struct shared_entry *e, struc
                                    .value = revoked.n ? buf_bytes(&revoked) : e->value,
                                    .origin = origin_of(e, buf_bytes(&in_effect)),
                                    .place = buf_cstr(&place),
+                                   .files_value = v.value.n ? buf_bytes(&v.value) : BYTES(""),
                                    .line_differs = v.line && !bytes_eq(buf_bytes(&v.value), buf_bytes(&in_effect)) });
     buf_done(&v.value);
     buf_done(&in_effect);

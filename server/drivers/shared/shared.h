@@ -84,6 +84,7 @@ struct shared_item {
     const char *origin; /* of what is in effect on this node: "shared", "files" or "local" */
     const char *place;  /* of its line in this node's files, or "" */
     bool line_differs;  /* from what is in effect */
+    struct bytes files_value; /* what this node's files give it now, which may be the default */
 };
 void shared_driver_items(struct node *, void (*emit)(void *ctx, const struct shared_item *), void *ctx);
 void shared_driver_read_files(struct node *); /* The next reports describe the files as they are now. */

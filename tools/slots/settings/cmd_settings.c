@@ -354,7 +354,7 @@ static bool change_shared(const struct survey *s, const struct sharing *sharing)
 {
     struct fleet *f = s->fleet;
     if (f->o->action == ACTION_RESET)
-        return sharing_reset(sharing, s->kind);
+        return (s->kind == SETTING_USER || f->o->force || harm_rule_out(s)) && sharing_reset(sharing, s->kind);
     bool checks = s->kind == SETTING_DIRECTIVE && !f->o->force && settings_accepts_connection(sharing->through);
     if (!may_change(s) || !send_change(s, sharing->through, sharing))
         return false;

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "common/crc64.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 #include "common/sha.h"
 #include "common/text.h"
@@ -28,7 +29,7 @@ struct bytes change_value(const struct survey *s, const char *name)
     const struct options *o = s->fleet->o;
     if (s->kind == SETTING_DIRECTIVE && o->action == ACTION_SYNC && directive_is(bytes_of_str(name), DIRECTIVE_SHARED))
         return settings_value(&s->of[change_source(s->fleet)], name);
-    for (int i = 0; s->kind == SETTING_DIRECTIVE && i < o->nodes_n; i += 2)
+    for (int i = 0; s->kind == SETTING_DIRECTIVE && o->action != ACTION_RESET && i < o->nodes_n; i += 2)
         if (strcasecmp(o->nodes[i], name) == 0)
             return bytes_of_str(o->nodes[i + 1]);
     return bytes_of(NULL, 0);
@@ -38,6 +39,7 @@ struct bytes change_value(const struct survey *s, const char *name)
 struct outlook {
     const struct survey *change, *directives, *users;
     bool after;
+    const struct keyset *returning; /* for each node, the values that a reset takes from its files */
 };
 
 /* Of the directives that the hazards read, these have a second name. */
@@ -55,7 +57,34 @@ static struct bytes directive(const struct outlook *k, int node, const char *nam
     for (size_t i = 0; k->after && !value.p && i < sizeof(aliases) / sizeof(*aliases); i++)
         if (strcmp(aliases[i][0], name) == 0)
             value = change_value(k->change, aliases[i][1]);
+    if (k->after && keyset_find(&k->returning[node], 0, bytes_of_str(name)))
+        return settings_value(&k->returning[node], name);
     return value.p ? value : settings_value(&k->directives->of[node], name);
+}
+
+static bool is_operand(const struct options *o, const char *name)
+{
+    const char *alias = name;
+    for (size_t i = 0; i < sizeof(aliases) / sizeof(*aliases); i++)
+        if (strcmp(aliases[i][0], name) == 0)
+            alias = aliases[i][1];
+    for (int i = 0; i < o->nodes_n; i++)
+        if (strcasecmp(o->nodes[i], name) == 0 || strcasecmp(o->nodes[i], alias) == 0)
+            return true;
+    return false;
+}
+
+/* Release 0.6.0 does not tell these values. */
+static void ask_for_returning(struct member *m, struct keyset *ret)
+{
+    struct reply *entries = member_ask(m, "CLUSTER SHARED ENTRIES");
+    for (size_t i = 0; entries && i < entries->elements; i++) {
+        const struct reply *e = entries->element[i];
+        if (strcmp(reply_text(e, "kind"), "directive") == 0 && reply_field(e, "files-value") &&
+            is_operand(m->fleet->o, reply_text(e, "name")))
+            settings_put(ret, bytes_of_str(reply_text(e, "name")), bytes_of_str(reply_text(e, "files-value")));
+    }
+    reply_free(entries);
 }
 
 /* Returns NAN for a value that is missing or invalid, so that no comparison holds. The node will reject the latter. */
@@ -189,7 +218,7 @@ static struct access access_of(const struct outlook *k, int node, const struct q
 
 bool change_finds_password(const struct survey *users, int node, const char *rule)
 {
-    const struct outlook before = { users, NULL, users, false };
+    const struct outlook before = { .change = users, .users = users };
     struct access a = access_of(&before, node, &(struct question){ bytes_of_str(users->fleet->o->nodes[0]), "" });
     return find_password(&a, digest_of(rule[0], bytes_of_str(rule + 1))) >= 0;
 }
@@ -241,12 +270,12 @@ static bool lists_keys(struct bytes databases, const char *info)
 static bool misses_the_cache(const struct outlook *k, int i, struct buf *why)
 {
     const struct member *m = k->change->fleet->members[i];
-    struct bytes databases = change_value(k->change, "cache-databases");
-    if (!k->after || !databases.p || !is_nearly_full(m) || !info_evicts(m->info))
+    struct bytes databases = directive(k, i, "cache-databases");
+    if (bytes_eq(databases, settings_value(&k->directives->of[i], "cache-databases")) || !is_nearly_full(m) ||
+        !info_evicts(m->info))
         return false;
     if (databases.n)
-        return !bytes_eq(databases, settings_value(&k->directives->of[i], "cache-databases")) &&
-               !lists_keys(databases, m->info) &&
+        return !lists_keys(databases, m->info) &&
                because(why, "%s is full and has no keys in those databases, so it would reject writes", m->address);
     return info_number(m->info, "cache_databases") > 0 &&
            !bytes_is(directive(k, i, "maxmemory-policy"), "noeviction") &&
@@ -399,12 +428,20 @@ bool harm_rule_out(const struct survey *change)
     bool of_users = change->kind == SETTING_USER;
     struct survey other = { 0 };
     survey_take(&other, f, of_users ? SETTING_DIRECTIVE : SETTING_USER);
-    struct outlook before = { change, of_users ? &other : change, of_users ? change : &other, false }, after = before;
+    struct keyset *returning = mem_zalloc(((size_t)change->n + 1) * sizeof(*returning));
+    for (int i = 0; f->o->action == ACTION_RESET && i < change->n; i++)
+        if (change->known[i])
+            ask_for_returning(f->members[i], &returning[i]);
+    struct outlook before = { change, of_users ? &other : change, of_users ? change : &other, false, returning };
+    struct outlook after = before;
     after.after = true;
     struct buf why = BUF_INIT(BUF_UNLIMITED);
     for (int i = 0; i < change->n && !why.n; i++)
         if (change->known[i] && harms(&before, &after, i, &why))
             (void)fleet_fail(f, "%s. Nothing was changed. " HARM_FORCE, buf_cstr(&why));
+    for (int i = 0; i < change->n; i++)
+        keyset_clear(&returning[i]);
+    mem_free(returning);
     buf_done(&why);
     survey_done(&other);
     return !fleet_error(f);
