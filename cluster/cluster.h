@@ -380,6 +380,7 @@ struct cluster_action {
             bool other_shard; /* this node has left its shard for that of the new master */
             bool moved;       /* the same host name now leads to another IP address */
             bool is_handover; /* BECOME_MASTER: the old master has paused, and this node has all of its writes */
+            bool resumes;     /* BECOME_MASTER: CLUSTER_RESUME follows */
         } follow;
         struct {
             bool handover; /* the master has paused its writes for this replica */

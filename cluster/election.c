@@ -574,6 +574,7 @@ void become_master(struct cluster *c)
     struct cluster_action *a = act(c, CLUSTER_BECOME_MASTER);
     a->follow.ordered = is_forced;
     a->follow.is_handover = is_handover;
+    a->follow.resumes = resumption_wins(c);
     a->follow.replaces_unreachable = replaces_unreachable;
     save_durable(c);
 }

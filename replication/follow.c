@@ -166,6 +166,8 @@ void follow_event(struct repl *r, const struct repl_event *e)
 {
     uint64_t attempt = r->link.number;
     want_node(r, e->follow.node_id);
+    if (e->follow.resumes && !repl_defers_role_change(r) && strong_promotion_refusal(r))
+        return; /* The log would report a refusal just before the promotion. */
     follow(r, e->follow.host, e->follow.port, e->follow.ordered);
     bool is_outdated = e->follow.moved || (e->follow.node_id.n && r->link.state == REPL_LINK_CONNECTING);
     if (is_outdated && r->link.number == attempt && !r->follow_deferred)

@@ -251,6 +251,7 @@ struct repl_event {
         bool replaces_unreachable; /* a promotion in place of a live master that no client can reach */
         bool ordered;      /* by an operator: our data may be replaced, and a halt (halt.c) ends */
         bool handover;     /* strong mode, no host: the old master has agreed, so the witnesses are not asked */
+        bool resumes;      /* strong mode, no host: REPL_STRONG_RESUME follows, and promotes even a refused replica */
         bool other_shard;  /* strong mode: the cluster moves this node to another shard, so it leaves its own */
         /* In a cluster, only the node with this ID is accepted as the master. Port 0: its address is unknown. */
         struct bytes node_id;

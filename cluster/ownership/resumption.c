@@ -206,6 +206,12 @@ msec_t cluster_resumes_in_ms(const struct cluster *c)
 
 /* ---- the outcome ---- */
 
+bool resumption_wins(const struct cluster *c)
+{
+    uint64_t era = c->repl.strong.on ? era_in_map(c) : 0;
+    return era && era == c->ownership.strong.resumption.proposed_era && ownership_line(c) == c->ownership.named;
+}
+
 bool resumption_has_just_won(const struct cluster *c)
 {
     uint64_t era = c->ownership.strong.resumption.won_era;
@@ -219,7 +225,7 @@ void resumption_watch_map(struct cluster *c)
     if (!era)
         return;
     struct map_position floor = ownership_line(c)->floor;
-    bool has_won = era == r->proposed_era && ownership_line(c) == c->ownership.named;
+    bool has_won = resumption_wins(c);
     if (has_won && c->repl.loading)
         return; /* Replication cannot change its role yet. */
     if (era >= r->proposed_era)

@@ -20,6 +20,7 @@ void resumption_step(struct cluster *);         /* before election_step */
 void resumption_watch_map(struct cluster *);    /* after ownership_step */
 bool resumption_is_due(const struct cluster *); /* This node stands although it is no member, or cannot win as one. */
 bool resumption_replaces_live_master(const struct cluster *);
+bool resumption_wins(const struct cluster *); /* The map has the era that this node proposed. CLUSTER_RESUME is due. */
 bool resumption_has_just_won(const struct cluster *); /* The current incarnation is the result of CLUSTER_RESUME. */
 struct map_position resumption_propose(struct cluster *); /* Returns the floor that begins the next era. */
 bool resumption_is_era(struct map_position floor);        /* That floor names an era instead of an import. */

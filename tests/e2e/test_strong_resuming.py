@@ -129,6 +129,7 @@ def test_a_host_that_does_not_boot_is_given_up_and_later_saves_its_writes(tmp_pa
         master = wait_resumed(nodes[1:])
         assert master is nodes[2] and master.cmd("DBSIZE") == 10 + 1
         assert "without " + nodes[0].address in found(hurry(master), "strong-resumed")["say"]
+        assert "Refusing the promotion" not in master.output().rpartition("Failover election won")[2]
         restart(nodes[0])
         wait_serving(master, *nodes[:2], timeout=60)
         assert list(pathlib.Path(nodes[0].dir).glob("stray-keys-*.rdb"))

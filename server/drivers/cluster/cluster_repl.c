@@ -175,6 +175,7 @@ bool cluster_repl_event(const struct cluster_action *a, struct repl_event *ret)
     case CLUSTER_BECOME_MASTER:
         *ret = (struct repl_event){ .kind = REPL_FOLLOW,
                                     .follow = { .ordered = a->follow.ordered,
+                                                .resumes = a->follow.resumes,
                                                 .replaces_unreachable = a->follow.replaces_unreachable } };
         return true;
     case CLUSTER_PROMOTE:
