@@ -326,7 +326,7 @@ def test_a_converted_server_stays_asynchronous_until_the_printed_command_is_run(
         assert nodes[0].cmd("CLUSTER", "ADDSLOTS", key_slot("a")) == b"OK"
         nodes[0].config_set("cluster-require-full-coverage", "no")
         wait_until(lambda: accepts_write(nodes[0], "a"))
-        command = re.search(r"Strong mode stays off, because this is a converted server.* run: ouro-slots (.*)", ensure(nodes))[1]
+        command = re.search(r"Strong mode stays off, because the cluster was formed from existing data.* run: ouro-slots (.*)", ensure(nodes))[1]
         assert modes(nodes) == {"no"} and "trong mode" not in ensure(nodes)
         for part in command.split(" && ouro-slots "):
             slots(*part.split())

@@ -76,7 +76,7 @@ static bool is_monitored(const struct roster *r, struct fleet *f)
 static bool give_all_slots(struct member *m)
 {
     struct fleet *f = m->fleet;
-    progress_step("Give all slots to %s, which has the %.0f key%s of a standalone server", m->address,
+    progress_step("Give all slots to %s, which has %.0f key%s but belongs to no cluster", m->address,
                   PLURAL(info_keys(m->info)));
     if (!f->o->dry_run)
         return claim_other_slots(m);
@@ -105,7 +105,8 @@ bool conversion_is_pending(const struct fleet *f)
     return f->n == 1 && m->reachable && info_keys(m->info) > 0 && member_has_never_joined(m);
 }
 
-/* The applications of a converted server expect its latency, so only the operator may change that. */
+/* The applications of a converted server expect its latency, so only the operator may change that. A node that has lost
+ * nodes.conf looks the same, so the message must hold for both. */
 void conversion_suggest_strong(struct fleet *f)
 {
     const struct member *m = f->members[0];
@@ -114,9 +115,9 @@ void conversion_suggest_strong(struct fleet *f)
         return;
     struct buf options = BUF_INIT(BUF_UNLIMITED);
     connection_append_options(&options, &f->o->server);
-    progress_step("Strong mode stays off, because this is a converted server. To make sure that a failover loses no "
-                  "acknowledged write, at the cost of a round trip for each, run: ouro-slots config %s set "
-                  "%s" DIRECTIVES_BESIDE_STRONG "%s && ouro-slots config %s set strong yes%s",
+    progress_step("Strong mode stays off, because the cluster was formed from existing data. To make sure that a "
+                  "failover loses no acknowledged write, at the cost of a round trip for each, run: ouro-slots config "
+                  "%s set %s" DIRECTIVES_BESIDE_STRONG "%s && ouro-slots config %s set strong yes%s",
                   m->address, info_is(m->info, "aof_enabled", "1") ? "" : "appendonly yes ", buf_cstr(&options),
                   m->address, buf_cstr(&options));
     buf_done(&options);
