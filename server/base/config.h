@@ -214,7 +214,11 @@ struct config_part {
     bool is_users;
     int n;
     const struct bytes *names;
+    bool only_passwords; /* A user who has a line keeps its other rules. */
 };
+/* Appends the words of a user's `old` line, with the passwords of the `current` one in place of its own. */
+void config_merge_passwords(size_t old_n, const struct bytes *old, size_t current_n, const struct bytes *current,
+                            bool is_quoted, struct buf *);
 /* Like config_rewrite, but the lines of everything else stay as they are on the disk, so edits survive. */
 int config_persist(struct config *, const struct config_part *, struct buf *error);
 bool config_part_has_user(const struct config *, const struct config_part *, struct bytes name);

@@ -7,6 +7,7 @@
  *
  * A value that an included file set and that was changed since cannot stay in place: the include
  * might come later and win. Such values go to the end of the file. */
+#include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
 
@@ -401,6 +402,50 @@ static bool has_line(const struct config *c, size_t argc, const struct bytes *ar
     return !part || (argc > 1 && bytes_is(argv[0], "user") && config_part_has_user(c, part, argv[1]));
 }
 
+static bool is_password_rule(struct bytes rule)
+{
+    return (rule.n && strchr("><#!", rule.p[0])) || bytes_is(rule, "nopass") || bytes_is(rule, "resetpass");
+}
+
+static bool needs_quotes(struct bytes word)
+{
+    for (size_t i = 0; i < word.n; i++)
+        if (!isgraph((unsigned char)word.p[i]) || strchr("\"'", word.p[i]))
+            return true;
+    return !word.n;
+}
+
+void config_merge_passwords(size_t old_n, const struct bytes *old, size_t current_n, const struct bytes *current,
+                            bool is_quoted, struct buf *out)
+{
+    for (size_t i = 0; i < old_n + current_n; i++) {
+        struct bytes word = i < old_n ? old[i] : current[i - old_n];
+        if (is_password_rule(word) == (i < old_n))
+            continue;
+        (void)buf_append_str(out, i ? " " : "");
+        if (is_quoted && needs_quotes(word))
+            (void)text_quote(out, word);
+        else
+            (void)buf_append(out, word);
+    }
+}
+
+/* The last line of a user is the one that counts. */
+static void keep_other_rules(struct config_rewriting *w, const struct config_entry *e, struct wanted_line *l)
+{
+    const struct old_line *last = NULL;
+    for (size_t i = 0; i < w->n_old; i++)
+        if (w->old[i].entry == e && same_key(&w->old[i], l))
+            last = &w->old[i];
+    if (!last)
+        return;
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    config_merge_passwords(last->argc, last->argv, l->argc, l->argv, true, &text);
+    l->text = arena_copy(&w->arena, buf_bytes(&text));
+    (void)text_split(l->text, &w->arena, &l->argv, &l->argc);
+    buf_done(&text);
+}
+
 /* Lines that no directive knows (user): those of the rule take the place of the old ones. */
 static void rewrite_rule(struct config *c, struct config_rewriting *w, const struct config_line_rule *rule, void *owner)
 {
@@ -417,6 +462,8 @@ static void rewrite_rule(struct config *c, struct config_rewriting *w, const str
         if (has_line(c, w->wanted[i].argc, w->wanted[i].argv))
             w->wanted[kept++] = w->wanted[i];
     w->n_wanted = kept;
+    for (size_t i = 0; w->part && w->part->only_passwords && i < kept; i++)
+        keep_other_rules(w, e, &w->wanted[i]);
     lay_over(w, e, false);
 }
 

@@ -574,6 +574,20 @@ static void append_saved_line(const struct acl *a, const struct acl_user *u, str
     (void)buf_append_str(out, out->n > start ? "\n" : "");
 }
 
+static void append_with_passwords(const struct acl *a, const struct acl_user *u, size_t n, const struct bytes *words,
+                                  struct arena *arena, struct buf *out)
+{
+    struct buf line = BUF_INIT(BUF_UNLIMITED);
+    size_t current_n;
+    acl_saved_text(a, u, &line);
+    const struct bytes *current = split_line(buf_bytes(&line), arena, &current_n);
+    if (current_n) {
+        config_merge_passwords(n, words, current_n, current, false, out);
+        (void)buf_append_char(out, '\n');
+    }
+    buf_done(&line);
+}
+
 /* Copies the text of the aclfile. The users of `part` get their current lines, and are marked in `ret_has_line`. */
 static void merge_lines(const struct acl *a, const struct config_part *part, struct bytes text, bool *ret_has_line,
                         struct buf *out)
@@ -595,7 +609,10 @@ static void merge_lines(const struct acl *a, const struct config_part *part, str
         for (size_t i = 0; u && i < a->n; i++) {
             if (a->users[i] != u || ret_has_line[i])
                 continue;
-            append_saved_line(a, u, out);
+            if (part && part->only_passwords)
+                append_with_passwords(a, u, n, words, &arena, out);
+            else
+                append_saved_line(a, u, out);
             ret_has_line[i] = true;
         }
     }

@@ -71,9 +71,17 @@ def test_a_new_requirepass_replaces_the_password_in_the_line_of_the_default_user
     line = "user default on nopass ~* &* +@all\n"
     (tmp_path / "users.acl").write_text(line)
     server = start(conf=f"aclfile {tmp_path}/users.acl\n" if has_aclfile else line)
+    path = tmp_path / "users.acl" if has_aclfile else pathlib.Path(server.conf_path)
+    selector = "(~a +get)" if has_aclfile else '"(~a +get)"'
+    path.write_text(path.read_text().replace("nopass ~* &* +@all", f">other ~* &* +@all -flushall {selector}"))
     slots("config", f"127.0.0.1:{server.port}", "set", "requirepass", "new", "--force")
     restart(server)
     assert can_log_in(server, "default", "new") and not can_log_in(server, "default", "other")
+    with server.raw() as c:
+        assert c.cmd("AUTH", "new") == b"OK" and str(c.cmd("FLUSHALL")).startswith("NOPERM")
+        assert b"(~a" in c.cmd("ACL", "LIST")[0]
+        assert c.cmd("ACL", "SETUSER", "default", "-flushdb") == c.cmd("CONFIG", "PERSIST", "DIRECTIVE", "requirepass") == b"OK"
+    assert "-flushdb" in path.read_text()
 
 
 def test_adding_a_node_and_changing_the_secret_keep_edits():

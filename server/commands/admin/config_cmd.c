@@ -158,7 +158,7 @@ static int persist(struct node *node, const struct config_part *part, struct buf
 static void cmd_config_persist(struct call *c)
 {
     const struct config *config = node_config(c->node);
-    const struct config_part part = { bytes_is(c->argv[2], "user"), c->argc - 3, c->argv + 3 };
+    const struct config_part part = { bytes_is(c->argv[2], "user"), c->argc - 3, c->argv + 3, false };
     if (!part.is_users && !bytes_is(c->argv[2], "directive")) {
         resp_error(c->w, BYTES("ERR syntax error"));
         return;
@@ -172,10 +172,12 @@ static void cmd_config_persist(struct call *c)
     }
     /* A line for the default user overrides requirepass, so it must get the new password too. */
     bool has_password = config_part_has_directive(config, &part, config_find(config, BYTES("requirepass")));
+    const struct bytes user = BYTES("default");
+    bool has_unsaved_rules = config_part_has_user(config, &(struct config_part){ .is_users = true }, user);
     struct buf error = BUF_INIT(ERROR_MAX_BYTES);
     int r = persist(c->node, &part, &error);
     if (r == 0 && has_password)
-        r = persist(c->node, &(struct config_part){ true, 1, (const struct bytes[]){ BYTES("default") } }, &error);
+        r = persist(c->node, &(struct config_part){ true, 1, &user, !has_unsaved_rules }, &error);
     if (r == 0)
         reply_ok(c);
     else
