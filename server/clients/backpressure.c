@@ -11,6 +11,8 @@
 
 enum {
     UNREAD_ALLOWED = 1024 * 1024,
+    SMALL_REPLY = 64,
+    SAVED_MAX = 256 * 1024,
     STALLED_MS = 10000,
     STALLED_SHARE = 20, /* One part in so many of maxmemory is much for one client, and little as free memory. */
 };
@@ -39,6 +41,21 @@ static size_t input_allowed(const struct client *c, size_t limit, size_t unread)
     return least(allowed, node_options(c->node)->client.client_query_buffer_limit / MARGIN);
 }
 
+static uint64_t total_output(const struct client *c)
+{
+    return conn_bytes_sent(c->conn) + conn_out_bytes(c->conn);
+}
+
+/* Large replies that a client has read must not count against its later writes. It gets a fresh start only close to
+ * the threshold, where one more reply is no worse than one just before it. */
+static uint64_t output_to_forgive(const struct client *c)
+{
+    enum { FRESH_START = 1024 };
+    if (conn_unread_bytes(c->conn) > UNREAD_ALLOWED + SAVED_MAX)
+        return 0;
+    return excess(total_output(c) + FRESH_START, c->commands * SMALL_REPLY);
+}
+
 /* Returns NULL if too many clients are in arrears. */
 static struct arrears *note_arrears(struct client *c)
 {
@@ -48,7 +65,7 @@ static struct arrears *note_arrears(struct client *c)
             return &b->in_arrears[i];
     if (b->n_in_arrears == ARREARS_MAX)
         return NULL;
-    b->in_arrears[b->n_in_arrears] = (struct arrears){ .client = c };
+    b->in_arrears[b->n_in_arrears] = (struct arrears){ .client = c, .forgiven = output_to_forgive(c) };
     return &b->in_arrears[b->n_in_arrears++];
 }
 
@@ -56,12 +73,10 @@ static struct arrears *note_arrears(struct client *c)
  * writes does not excuse large replies. */
 static bool has_small_replies(struct client *c)
 {
-    enum { SMALL_REPLY = 64, SAVED_MAX = 256 * 1024 };
     struct arrears *a = note_arrears(c);
     if (!a)
         return false;
-    uint64_t output = conn_bytes_sent(c->conn) + conn_out_bytes(c->conn);
-    uint64_t saved = excess(c->commands * SMALL_REPLY, output + a->lapsed);
+    uint64_t saved = excess((c->commands * SMALL_REPLY) + a->forgiven, total_output(c) + a->lapsed);
     a->lapsed += excess(saved, SAVED_MAX);
     return saved > 0;
 }

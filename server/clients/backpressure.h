@@ -19,6 +19,7 @@ enum { ARREARS_MAX = 64 }; /* Each write in a full cache looks at all of these c
 struct arrears {
     struct client *client;
     uint64_t lapsed; /* the part of its allowance for small replies that it has left unused; see has_small_replies */
+    uint64_t forgiven; /* the part of its earlier output that does not count against that allowance */
 };
 
 struct backpressure {

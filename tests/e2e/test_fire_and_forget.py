@@ -19,10 +19,13 @@ def increment_without_reading(c, server):
         wait_until(lambda n=sent: int(client.get("counter") or 0) == first + n, 30, 0.01)
 
 
-def test_all_requests_of_a_writer_that_never_reads_run(start):
+@pytest.mark.parametrize("large_replies_read", [0, 300])
+def test_all_requests_of_a_writer_that_never_reads_run(start, large_replies_read):
     server = start(CACHE)
     fill(server.port, 20000)
     with connect(server.port) as c:
+        for _ in range(large_replies_read):
+            assert len(c.cmd("ECHO", "x" * 100000)) == 100000
         increment_without_reading(c, server)
 
 
