@@ -133,7 +133,8 @@ def test_names_of_a_master_and_a_replica(listen):
     assert value(of_master, "redis_db_keys", db="db3") == value(of_master, "redis_db_keys_expiring", db="db0") == 1
     assert value(of_master, "redis_commands_total", cmd="set") == 2
     assert value(of_master, "redis_errors_total", err="ERR") == 1
-    assert value(of_master, "ouro_replica_lag_seconds", replica="127.0.0.1:%d" % replica.port) < 60
+    wait_until(lambda: value(metrics(master.http), "ouro_replica_lag_seconds", replica="127.0.0.1:%d" % replica.port) < 60,
+               what="the master knows the replica's lag")
     assert value(of_replica, "redis_master_link_up", master_host="127.0.0.1", master_port=str(master.port)) == 1
     kind, samples = of_master["redis_commands_latencies_usec"]
     counts = [int(v) for ls, v in samples.items() if ls[0].endswith("_bucket") and ls[1] == ("cmd", "set")]
