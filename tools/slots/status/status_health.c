@@ -207,6 +207,18 @@ static bool note_reason(struct status *s, const struct health_reason *r, bool *i
 }
 
 /* A takeover refuses to choose between restarted nodes of a strong shard, so REPLICATION FORCE has to come first. */
+static bool needs_force_first(const struct status *s, const bool *is_forced)
+{
+    EACH_MEMBER(s->fleet, m)
+        EACH_MEMBER(s->fleet, other) {
+            bool both_answer = m != other && m->reachable && other->reachable;
+            int shard = both_answer && member_shard(m) == member_shard(other) ? row_of(s, member_shard(m)) : -1;
+            if (shard >= 0 && is_forced[shard])
+                return true;
+        }
+    return false;
+}
+
 static void postpone_takeover(struct status *s)
 {
     for (struct status_note *n = s->notes; n < s->notes + s->notes_n; n++)
@@ -246,7 +258,7 @@ void status_judge(struct status *s)
     bool advises_force = false, is_forced[FLEET_MAX] = { false };
     for (int i = 0; i < v.reasons_n; i++)
         advises_force |= note_reason(s, &v.reasons[i], is_forced);
-    if (advises_force && !s->fleet->group && !fleet_has_majority(s->fleet))
+    if (advises_force && !s->fleet->group && !fleet_has_majority(s->fleet) && needs_force_first(s, is_forced))
         postpone_takeover(s);
     if ((v.needs_repair || advises_force) && v.has_data) {
         struct status_note *n = status_note(s, "note", NULL, "Before any repair, you can save the surviving shards.");
