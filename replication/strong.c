@@ -57,7 +57,7 @@ void strong_set_membership(struct repl *r, const struct membership *m)
 void strong_note_progress(struct repl *r)
 {
     struct strong *s = &r->strong;
-    if (s->id && r->env.now >= s->lease_until && !s->refusal && !s->author_stalled)
+    if (s->id && r->env.now >= s->lease_until && repl_strong_fence(r).serving && !s->author_stalled)
         s->waiting_since = r->env.now;
 }
 

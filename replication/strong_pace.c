@@ -183,7 +183,10 @@ void pace_heard_leave(struct repl *r)
 }
 
 /* The reads of an event loop iteration wait for all writes that it applies, even those after the request. The commit of
- * the request itself arrives in a later iteration. */
+ * the request itself arrives in a later iteration.
+ *
+ * This needs no time limit, because it takes at most a few heartbeats. On a saturated link, those can take many
+ * timeouts. If they stop, the master drops this member, or has failed. */
 void pace_leave_if_drained(struct repl *r)
 {
     struct strong *s = &r->strong;
@@ -193,7 +196,7 @@ void pace_leave_if_drained(struct repl *r)
     if (!l->leave_after && s->commit >= l->asked_at)
         l->leave_after = r->quiet_from;
     bool is_drained = l->leave_after && s->commit >= l->leave_after && s->lease_until > l->leaving_since + SLACK_MS;
-    if (!is_drained && r->env.now - l->leaving_since < 2 * strong_timeout(r))
+    if (!is_drained)
         return;
     l->leaving_since = 0;
     if (membership_count_full(&s->membership) > 2)

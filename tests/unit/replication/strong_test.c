@@ -434,6 +434,26 @@ Test(commit, a_member_that_leaves_first_answers_the_reads_that_it_has_accepted)
     is_in(c, "outside");
 }
 
+Test(commit, a_member_that_leaves_answers_those_reads_even_if_its_link_queues_several_timeouts_of_writes)
+{
+    found_in_cluster();
+    while (!repl_strong_refusal(c->r))
+        write_with_delay(c, 80, 1);
+    msec_t read_at = now;
+    int64_t read_offset = repl_last_change(c->r);
+    c->byte_ms = 5;
+    struct strong_fence fence = { 0 };
+    for (; repl_strong_state(c->r) == STRONG_MEMBER; run(1)) {
+        cr_assert_lt(now - read_at, 60000, "it never leaves");
+        fence = repl_strong_fence(c->r);
+        cr_assert(fence.serving);
+        while (a->value < c->value + 15)
+            write_to(a);
+    }
+    cr_assert(fence.commit >= read_offset && fence.lease_until > read_at);
+    cr_assert_gt(now - read_at, NODE_TIMEOUT + TIMEOUT);
+}
+
 Test(commit, a_member_that_is_leaving_stays_if_its_master_fails)
 {
     found_in_cluster();
