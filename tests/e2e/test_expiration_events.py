@@ -17,6 +17,8 @@ pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 
 ARGS = ["--notify-keyspace-events", "Ex", "--client-output-buffer-limit", "pubsub 8mb 0 0"]
 KEYS, NAME_BYTES = 30000, 1000
+# Once the order of the events is settled, a subscriber that a busy host stops for a second need not be disconnected.
+LIFT_LIMIT = ["CONFIG", "SET", "client-output-buffer-limit", "pubsub 0 0 0"]
 
 
 def expire_at_once(server, *requests):
@@ -82,7 +84,7 @@ def test_a_deferred_event_precedes_the_next_event_of_its_key(start):
     with server.raw(rcvbuf=1 << 16, timeout=60) as subscriber:
         assert subscriber.cmd("PSUBSCRIBE", "__keyspace@0__:*")[2] == 1
         expire_at_once(server, ["RANDOMKEY"], ["CONFIG", "SET", "notify-keyspace-events", "Kx$"],
-                       ["MSET", *(part for name in names for part in (name, 1))])
+                       ["MSET", *(part for name in names for part in (name, 1))], LIFT_LIMIT)
         events = collections.defaultdict(list)
         for _ in range(KEYS + len(names)):
             _, _, channel, event = subscriber.read()
@@ -94,7 +96,7 @@ def test_a_deferred_event_precedes_a_write_of_its_key_that_has_no_event(start):
     server = start(ARGS)
     with subscribe(server.raw(rcvbuf=1 << 16, timeout=60)) as subscriber:
         expire_at_once(server, ["RANDOMKEY"], ["MSET", *(part for name in NAMES for part in (name, 1))],
-                       ["PUBLISH", "__keyevent@0__:expired", "written"])
+                       ["PUBLISH", "__keyevent@0__:expired", "written"], LIFT_LIMIT)
         earlier = set(iter(lambda: subscriber.read()[2].decode(), "written"))
         assert len(set(NAMES) - earlier) == 0
 
