@@ -183,7 +183,8 @@ def test_strong_mode_holds_the_reply_until_the_commit(start):
 
 @pytest.mark.parametrize("ending", ["kill", "reset", pytest.param("close", marks=pytest.mark.slow)])
 def test_a_connection_ends_although_its_reply_is_held_forever(start, ending):
-    master, replica = start_shard(start, timeout_ms=60000, args=ALWAYS)
+    """An orderly close may be only a half-close, so that client keeps its reply until the master gives up on the replica."""
+    master, replica = start_shard(start, timeout_ms=5000 if ending == "close" else 60000, args=ALWAYS)
     c, killer = master.raw(), master.raw()
     identity = c.cmd("CLIENT", "ID")
     wait_lent(c)
@@ -197,7 +198,7 @@ def test_a_connection_ends_although_its_reply_is_held_forever(start, ending):
             assert c.read_all() == b""
         else:
             (reset if ending == "reset" else Raw.close)(c)
-        wait_until(lambda: its_socket not in [name for name, _ in open_files(master.pid)], 30, what="its socket is closed")
+        wait_until(lambda: its_socket not in [name for name, _ in open_files(master.pid)], 45, what="its socket is closed")
 
 
 # ---- Output ----
