@@ -400,7 +400,7 @@ def test_a_cluster_with_the_placeholder_keeps_starting_and_can_change_it():
             assert "The cluster secret is a placeholder" in node.start().log()
         slots("fix", master.address, "--await-ok")
         wait_until(lambda: "secret is a placeholder" in slots("status", master.address), 30)
-        assert b"placeholder" in master.cmd("DOCTOR")
+        wait_until(lambda: b"placeholder" in master.cmd("DOCTOR"), 30)
         slots("config", master.address, "set", "cluster-secret", OTHER)
         cluster.nodes[1].stop()
         assert cluster.nodes[1].start().log().count("WARNING: The cluster secret is a placeholder") == 1
