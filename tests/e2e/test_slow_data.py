@@ -1,6 +1,7 @@
 """Saves and loads that outlast the timeouts, as they do with gigabytes of data. The delay directives stand in for the size."""
 
 import contextlib
+import itertools
 import os
 import re
 import signal
@@ -13,7 +14,7 @@ from cluster import Cluster
 from gateway_harness import gateway_cluster
 from harness import Error, Raw, encode, pass_time, wait_until
 from replication_harness import FAST, Proxy, Redis, caught_up, of_master, write_much
-from slots_tool import slots
+from slots_tool import background, slots
 from strong_harness import start_shard, wait_serving
 from tls_harness import TlsRaw, start_tls
 
@@ -401,6 +402,18 @@ def test_save_points_ignore_the_keys_of_a_running_import():
         assert saves() == before
         assert target.cmd("SADD", "{a}", *range(10)) == 10     # The node's own keys still count.
         wait_until(lambda: saves() == [count + 1 for count in before], 30)
+
+
+def test_resharding_shows_the_progress_of_a_long_batch():
+    with Cluster(1) as c:
+        source = migration_harness.form(c, 1).nodes[0]
+        source.cmd("DEBUG", "POPULATE", 10_000)
+        target = c.add(args=[*SAVES, "--rdb-key-save-delay", "100000"])     # Its snapshot keeps the first batch from ending.
+        with background("add", source.address, target.address) as adding:
+            lines = (re.search(r"(\d+)%  0 of \d+ slots, (\d+) keys", line) for line in adding.stdout)
+            advanced = any(int(found[1]) > 0 and int(found[2]) > 0 for found in itertools.islice(filter(None, lines), 10))
+            adding.kill()
+        assert advanced
 
 
 def test_the_snapshot_after_an_import_waits_for_the_next_import():

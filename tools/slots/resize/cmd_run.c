@@ -19,10 +19,13 @@ struct running {
 
 static void report(struct running *r, const char *result)
 {
-    double seconds = progress_now() - r->mover->started, keys = r->mover->keys, rate = seconds > 0 ? keys / seconds : 0;
+    const struct mover *v = r->mover;
+    double seconds = progress_now() - v->started, keys = v->keys + v->copied.keys;
+    double rate = seconds > 0 ? keys / seconds : 0;
     if (!r->o.json) {
         if (!result) {
-            progress_bar(r->slots, r->slots + r->left, "%d slots left, %.0f keys, %.0f keys/s", r->left, keys, rate);
+            progress_bar(r->slots + v->copied.slots, r->slots + r->left, "%d slots left, %.0f keys, %.0f keys/s",
+                         r->left, keys, rate);
             return;
         }
         progress_step("%d slots moved, %d left, %.0f keys, %.0f keys/s, %.0f s", r->slots, r->left, keys, rate,

@@ -48,13 +48,25 @@ static void write_ranges(const int *unsorted, int n, struct buf *command, struct
     mem_free(slots);
 }
 
-/* Waits for the newest export of these ranges. If it does not succeed, the source's `error` says why. */
-static bool await_job(struct mover *v, struct member *from, const char *ranges)
+/* One job can have most of the slots of a command, and run for minutes. Valkey reports no progress. */
+static void note_progress(struct mover *v, const struct reply *job, int slots)
 {
+    const struct reply *done = reply_field(job, "keys_done"), *total = reply_field(job, "keys_total");
+    if (!done || !total || total->integer <= 0)
+        return;
+    v->copied.keys = (double)done->integer;
+    v->copied.slots = slots * v->copied.keys / (double)total->integer;
+}
+
+/* Waits for the newest export of these ranges. If it does not succeed, the source's `error` says why. */
+static bool await_job(struct mover *v, struct member *from, const char *ranges, int slots)
+{
+    bool is_ouro = info_find(from->info, "ouro_version") != NULL;
+    const char *request = is_ouro ? "CLUSTER GETSLOTMIGRATIONS PROGRESS" : "CLUSTER GETSLOTMIGRATIONS";
     for (useconds_t pause = POLL_MIN_US;; pause += pause < POLL_MAX_US ? pause / 4 : 0) {
         (void)usleep(pause);
         mover_count_keys(v, 0);
-        struct reply *jobs = member_ask(from, "CLUSTER GETSLOTMIGRATIONS");
+        struct reply *jobs = member_ask(from, request);
         if (!jobs && member_replied(from, "LOADING")) /* A master that has lost its last slot becomes a replica. */
             continue;
         if (!jobs)
@@ -70,6 +82,8 @@ static bool await_job(struct mover *v, struct member *from, const char *ranges)
         (void)member_set_error(from, "%.60s: the migration %s%.20s. %.200s", from->address,
                                strcmp(state, "failed") == 0 ? "" : "was ", state, message);
         from->cause = cause_of(message, strlen(message));
+        if (running)
+            note_progress(v, job, slots);
         reply_free(jobs);
         if (!running)
             return succeeded;
@@ -109,7 +123,8 @@ enum atomic_result atomic_move(struct mover *v, struct member *from, struct memb
     (void)buf_append_str(&command, " NODE %s");
     bool moved = false;
     for (int attempt = 1; attempt <= ATTEMPTS && !progress_interrupted(); attempt++) {
-        moved = start_job(from, to, buf_cstr(&command)) && await_job(v, from, buf_cstr(&ranges));
+        moved = start_job(from, to, buf_cstr(&command)) && await_job(v, from, buf_cstr(&ranges), n);
+        v->copied.slots = v->copied.keys = 0;
         if (moved || from->cause != CAUSE_MIGRATION_NOT_READY)
             break;
         progress_sleep(0.2 * attempt);

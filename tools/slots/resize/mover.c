@@ -62,11 +62,12 @@ void mover_count_keys(struct mover *v, double keys)
 {
     v->keys += keys;
     double seconds = progress_now() - v->started, rate = v->fleet->o->keys_per_second;
+    double shown = v->keys + v->copied.keys;
     if (v->on_progress)
         v->on_progress(v);
     else
-        progress_bar(v->done, v->total, "%d of %d slots, %.0f keys, %.0f keys/s", v->done, v->total, v->keys,
-                     seconds > 0 ? v->keys / seconds : 0);
+        progress_bar(v->done + v->copied.slots, v->total, "%d of %d slots, %.0f keys, %.0f keys/s", v->done, v->total,
+                     shown, seconds > 0 ? shown / seconds : 0);
     if (rate > 0 && keys > 0)
         progress_sleep(v->keys / rate - seconds);
 }

@@ -16,6 +16,9 @@ struct mover {
     struct load loads[SLOTS]; /* from fleet_loads */
     int done, total;          /* slots */
     double keys, started;
+    struct {
+        double slots, keys;
+    } copied; /* The progress of a running job, whose slots all change their owner at its end. */
     bool stops_within_slot; /* An interruption may leave a slot open. */
     bool key_by_key;
     /* Both are optional. on_progress replaces the progress bar. */
