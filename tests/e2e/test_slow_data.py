@@ -405,7 +405,7 @@ def test_save_points_ignore_the_keys_of_a_running_import():
 
 
 def test_resharding_shows_the_progress_of_a_long_batch():
-    with Cluster(1) as c:
+    with Cluster(1, args=SAVES) as c:
         source = migration_harness.form(c, 1).nodes[0]
         source.cmd("DEBUG", "POPULATE", 10_000)
         target = c.add(args=[*SAVES, "--rdb-key-save-delay", "100000"])     # Its snapshot keeps the first batch from ending.
@@ -413,6 +413,8 @@ def test_resharding_shows_the_progress_of_a_long_batch():
             lines = (re.search(r"(\d+)%  0 of \d+ slots, (\d+) keys", line) for line in adding.stdout)
             advanced = any(int(found[1]) > 0 and int(found[2]) > 0 for found in itertools.islice(filter(None, lines), 10))
             adding.kill()
+        target.config_set("rdb-key-save-delay", 0)
+        target.config_set("save", "")
         assert advanced
 
 

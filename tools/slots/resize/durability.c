@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "cluster/defaults.h"
+#include "common/assert.h"
 #include "common/memory/alloc.h"
 #include "tools/slots/settings/omissions.h"
 #include "tools/slots/settings/settings.h"
@@ -201,6 +202,7 @@ static bool can_replace_masters(struct facts *k)
         if (k->seats[i].role == SEAT_MASTER && !has_successor(k, i))
             return refuse(k, "no replica of %s may take over", k->f->members[i]->address);
     }
+    ASSERT(n > 0);
     struct seat *planned = mem_dup(k->seats, (size_t)n * sizeof(*planned));
     for (int i = 0; i < n; i++)
         planned[i].consent = member_consent(k->f->members[i]);
