@@ -121,22 +121,29 @@ static bool has_won(const struct sentinel *s, const struct master *m)
 }
 
 /* Counts the Sentinels that have voted for this candidate in our epoch, and those whose vote in it we do not know. */
-static int possible_votes(const struct master *m, const char *candidate)
+static int possible_votes(const struct master *m, const char *candidate, bool omits_down)
 {
     int votes = strcmp(m->ballot.vote.candidate, candidate) == 0;
     EACH_INSTANCE(&m->peers, i) {
         const struct vote *v = &peer_of(i)->vote;
-        votes += v->epoch != m->failover_epoch || strcmp(v->candidate, candidate) == 0;
+        if (v->epoch == m->failover_epoch)
+            votes += strcmp(v->candidate, candidate) == 0;
+        else
+            votes += !omits_down || !is_down(i);
     }
     return votes;
 }
 
-/* No candidate can still get a majority. The quorum is no evidence, because a rival may have a lower one. */
-static bool is_split(const struct sentinel *s, const struct master *m)
+/* No candidate can still get a majority. The quorum is no evidence, because a rival may have a lower one.
+ *
+ * A Sentinel that is down has usually failed with the master's host, but a rival may still reach it. It therefore
+ * counts until the time is up, by which a winner would have announced the new master. */
+static bool is_split(const struct sentinel *s, const struct master *m, bool expired)
 {
-    int most = possible_votes(m, s->id);
+    bool omits_down = expired && election_is_possible(m);
+    int most = possible_votes(m, s->id, omits_down);
     EACH_INSTANCE(&m->peers, i) {
-        int votes = possible_votes(m, peer_of(i)->vote.candidate);
+        int votes = possible_votes(m, peer_of(i)->vote.candidate, omits_down);
         most = votes > most ? votes : most;
     }
     return !is_majority(m, most);
@@ -213,7 +220,7 @@ void election_advance(struct sentinel *s, struct master *m)
         failover_lead(s, m);
         return;
     }
-    if (!withdrawn && is_split(s, m))
+    if (!withdrawn && is_split(s, m, expired))
         m->ballot.split_at = s->env.now;
     if (withdrawn || expired || m->ballot.split_at)
         failover_give_up(s, m, "-failover-abort-not-elected");

@@ -639,6 +639,42 @@ Test(sentinel, sentinels_with_slow_disks_repeat_a_split_vote_at_once_and_only_on
     }
 }
 
+/* The master fails together with every Sentinel but 0 and 1, whose slow disks make them split the vote. */
+static struct world *begin_split_of_two(uint64_t seed, int sentinels)
+{
+    struct world *w = begin(seed, sentinels, 3);
+    for (int i = 0; i < sentinels; i++) {
+        mem_free(world_ask(w, i, "SENTINEL set m failover-timeout 180000 quorum 2"));
+        w->sentinel_gone[i] = i > 1;
+    }
+    w->save_ms = 600;
+    w->nodes[0].gone = true;
+    (void)world_until(w, tries, 10000, "it is a candidate");
+    return w;
+}
+
+Test(sentinel, a_split_vote_does_not_wait_for_the_sentinel_on_the_lost_host)
+{
+    for (uint64_t seed = 30; seed < 40; seed++) {
+        struct world *w = begin_split_of_two(seed, 3);
+        world_run(w, 7000);
+        for (int i = 0; i < 2; i++)
+            cr_expect_not(world_had(w, i, "+new-epoch 2"), "the silent Sentinel may have elected the rival");
+        (void)world_until(w, moved, 20000, "a winner sooner than twice failover-timeout");
+        cr_expect(world_had(w, 0, "+new-epoch 2"), "the first vote was split");
+        end(w);
+    }
+}
+
+Test(sentinel, a_minority_does_not_repeat_a_split_vote_early)
+{
+    struct world *w = begin_split_of_two(30, 5);
+    world_run(w, 60000);
+    for (int i = 0; i < 2; i++)
+        cr_expect_not(world_had(w, i, "+new-epoch 2"));
+    end(w);
+}
+
 /* Sentinel 0 is a candidate, and its requests do not arrive. */
 Test(sentinel, a_candidate_withdraws_after_voting_for_a_rival_in_a_newer_epoch)
 {
