@@ -388,7 +388,7 @@ bool conns_sweep(struct io *io)
     return due;
 }
 
-/* The time limit is for a peer that does not read. Whoever holds the output decides when to give up on it. */
+/* The time limit is for a peer that does not read. The code that holds output back has its own limit. */
 static bool waits_for_us(struct conn *c)
 {
     bool is_held = conn_out_bytes(c) > 0 && conn_sendable(c) == 0;
