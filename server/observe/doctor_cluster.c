@@ -143,8 +143,10 @@ static enum doctor_state bus_closed(const struct doctor_facts *f, struct doctor_
 {
     if (!f->cluster || !f->bus.name[0])
         return DOCTOR_FINE;
-    if (strcmp(f->bus.name, f->old_node) == 0 || strcmp(f->bus.name, f->copied_node) == 0)
-        return DOCTOR_FINE; /* old-release or copied-node reports it. */
+    if (f->old_node[0])
+        return DOCTOR_FINE; /* All old nodes seem unreachable, and old-release names only one of them. */
+    if (strcmp(f->bus.name, f->copied_node) == 0)
+        return DOCTOR_FINE; /* copied-node reports it. */
     doctor_fix(w, "open port %d between the nodes, or set cluster-announce-bus-port", f->bus.port);
     return doctor_found(w, "Node %s is unreachable on cluster bus port %d, so it cannot join or is marked as failed.",
                         f->bus.name, f->bus.port);

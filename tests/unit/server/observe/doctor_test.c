@@ -721,6 +721,15 @@ Test(doctor, an_expired_certificate_can_not_wait)
     }
 }
 
+Test(doctor, a_second_old_node_is_not_taken_for_a_closed_port)
+{
+    struct doctor_words words = { .say = "" };
+    struct doctor_facts f = healthy();
+    bus_closed(&f);
+    strcpy(f.old_node, "10.0.0.3:6379");
+    cr_expect_eq(find("bus-closed")->judge(&f, &words), DOCTOR_FINE);
+}
+
 Test(doctor, replies_that_are_shared_take_no_memory)
 {
     struct doctor_words words = { .say = "" };
