@@ -15,7 +15,7 @@ from cluster import Cluster, key_slot
 from gateway_harness import GatewayCluster
 from harness import ROOT, Closed, Error, pass_time, wait_until
 from slots_tool import TOOL, slots
-from strong_harness import accepts_write, force, kill, wait_serving
+from strong_harness import accepts_write, force, kill
 from test_doctor import findings, found, hurry
 
 pytestmark = pytest.mark.ouro_only
@@ -50,13 +50,16 @@ def by_role(nodes):
 
 def wait_shard(nodes):
     """Waits until all the nodes are members of a strong shard, and returns them with the master first."""
-    def states():
+    def serving():
+        """The roles count only together with the leases, because a restarted master may not know yet that it was replaced."""
         with contextlib.suppress(Closed):
-            return sorted(node.info("replication").get("strong_state", "off") for node in nodes)
-    wait_until(lambda: states() == ["master"] + ["member"] * (len(nodes) - 1), 90, 0.1, "all nodes are members")
-    nodes = sorted(nodes, key=lambda node: node.info("replication")["strong_state"])
-    wait_serving(*nodes, timeout=60)
-    return nodes
+            infos = {node: node.info("replication") for node in nodes}
+            if sorted(info.get("strong_state", "off") for info in infos.values()) != ["master"] + ["member"] * (len(nodes) - 1):
+                return None
+            if all(int(info["strong_members"]) == len(nodes) and int(info["strong_lease_ms"]) > 0 for info in infos.values()):
+                return sorted(nodes, key=lambda node: infos[node]["strong_state"])
+        return None
+    return wait_until(serving, 150, 0.1, "all nodes are members and have a lease")
 
 
 @contextlib.contextmanager
