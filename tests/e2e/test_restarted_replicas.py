@@ -89,6 +89,9 @@ def test_a_voter_tells_a_replica_of_a_release_whether_it_is_current(misses_write
                 return "outdatedReplica" in f.read()
         if misses_writes:
             wait_until(is_recorded, 30, 0.1)
+            # A replica that lacks about two node timeouts of writes may still be elected, so the gap must be well beyond that.
+            end = time.monotonic() + 3 * int(master.cmd("CONFIG", "GET", "cluster-node-timeout")[1]) / 1000
+            wait_until(lambda: is_recorded() and time.monotonic() > end, 60, 0.1)
         kill(master)
         boot(replica, 2)
         if misses_writes:

@@ -508,9 +508,13 @@ def test_the_program_and_an_empty_server_are_small(start):
         pytest.skip("built with a sanitizer")
     text, data = subprocess.run(["size", BINARY], stdout=subprocess.PIPE, check=True).stdout.split()[6:8]
     assert int(text) + int(data) < 5.25 * MB
-    memory = start().info("memory")
+    server = start()
+    memory = server.info("memory")
     assert int(memory["used_memory_startup"]) < 0.77 * MB
-    assert int(memory["used_memory_rss"]) < 11.75 * MB   # This includes OpenSSL, which is shared with other programs
+    with open("/proc/%s/status" % server.info("server")["process_id"], encoding="ascii") as f:
+        assert int(re.search(r"RssAnon:\s+(\d+) kB", f.read())[1]) * 1024 < 3.25 * MB
+    # The rest is the program and its libraries, of which the kernel maps 1.5 MB more or less, depending on the page cache.
+    assert int(memory["used_memory_rss"]) < 14 * MB
 
 
 def _cpus_of_threads(s):
