@@ -28,6 +28,17 @@ bool cluster_is_cut_off(const struct cluster *c)
     return c->lease.minority || (c->voters && heard < quorum(c));
 }
 
+bool cluster_is_linked_to_all(const struct cluster *c)
+{
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        if (n != c->me && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) &&
+            !(n->to && n->to->answered && n->from && n->from->proved))
+            return false;
+    }
+    return true;
+}
+
 /* A master that has failed cannot take its word back when the others meet this node again. */
 bool cluster_is_forgotten(const struct cluster *c)
 {

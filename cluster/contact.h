@@ -6,6 +6,8 @@
 /* Whether this node has loaded its data and reaches a majority of the voters. A master must also hold its lease. */
 bool cluster_has_majority(const struct cluster *);
 bool cluster_is_cut_off(const struct cluster *); /* No majority of the voters has answered for a node timeout. */
+/* Whether the links to and from every node that is not suspected can carry messages. */
+bool cluster_is_linked_to_all(const struct cluster *);
 /* Whether this node has no slots, and a master with slots has said that it has forgotten this node. */
 bool cluster_is_forgotten(const struct cluster *);
 /* Whether the reachable voters other than this master are a majority, which its successor needs. */

@@ -492,6 +492,8 @@ struct gateway_plan front_intercept(struct client *c, const struct gateway_reque
         return plan_direct(c);
     if ((c->flags & CLIENT_REPLICA_PORT) && replica_port_reads_here(c, r))
         return plan_direct(c);
+    if (__builtin_expect(node_gateway(c->node)->joining.is_on, 0) && joining_holds(c, r->cmd))
+        return (struct gateway_plan){ GATEWAY_HERE, NULL };
     gateway_handler *handler = r->cmd ? choose_handler(c, r) : NULL;
     if (f->publisher && r->cmd && r->cmd != f->publisher && (r->cmd->row->flags & (CMD_SCRIPT | CMD_PUBSUB))) {
         await_replies(c); /* Its messages would take another path. */
@@ -501,7 +503,7 @@ struct gateway_plan front_intercept(struct client *c, const struct gateway_reque
         return (struct gateway_plan){ GATEWAY_HERE, NULL };
     if (r->cmd && r->slot < 0 && !(c->flags & CLIENT_MULTI))
         gateway_note_writes(c, r->cmd, r->argc, r->argv);
-    if ((handler == gateway_forward || defers_message(c, r)) && front_may_pipeline(c, r))
+    if ((handler ? handler == gateway_forward : defers_message(c, r)) && front_may_pipeline(c, r))
         return (struct gateway_plan){ pipeline(c, r), NULL };
     await_replies(c);
     if (f->channel && !c->wait && (handler || r->slot < 0))

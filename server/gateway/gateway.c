@@ -53,6 +53,7 @@ static void on_cluster_stepped(struct node *node)
     direct_refresh(g);
     removal_update(g);
     health_update(g);
+    joining_update(g);
     gateway_watch_gaps(node);
 }
 
@@ -89,6 +90,7 @@ struct gateway *gateway_new(struct node *node)
     claims_start(g);
     direct_init(g);
     check_membership(g);
+    joining_init(g);
     drivers_observe(node, &observer);
     return g;
 }

@@ -86,6 +86,11 @@ bool gateway_is_isolated(struct node *node)
     return gateway_lacks_master(node) && node->gateway->health.has_joined;
 }
 
+bool gateway_is_new(struct node *node)
+{
+    return node->gateway && !node->gateway->health.has_joined;
+}
+
 bool gateway_is_removed(struct node *node)
 {
     return node->gateway && options_have_gateway(node_options(node)) && removal_is_final(node->gateway);

@@ -10,6 +10,7 @@ struct node;
 bool gateway_lacks_master(struct node *);
 /* The same, except on a new node, which must pass its checks so that it can be joined. */
 bool gateway_is_isolated(struct node *);
+bool gateway_is_new(struct node *); /* Its node has not known an owner of a slot since it started. */
 /* Its node has been forgotten or reset. It may still serve for a moment, but must not attract new clients. */
 bool gateway_is_removed(struct node *);
 void gateway_note_chosen(struct node *); /* A load balancer has just been told to send its clients here. */

@@ -20,6 +20,7 @@ typedef void gateway_handler(struct call *);
  * uses tracking. Inside MULTI, gateway_reject refuses the command and all others are queued. A transaction runs on the
  * gateway if it has no watches and all of its commands have NULL; otherwise it goes to its coordinator. */
 gateway_handler *gateway_classify(struct client *, const struct command_entry *, int argc, const struct bytes *argv);
+bool gateway_uses_bus(const struct command_entry *); /* PUBLISH, or a command that subscribes */
 void gateway_forward(struct call *);       /* to the owner of the first key or to any master, in a pipeline */
 void gateway_forward_alone(struct call *); /* The same, but the client keeps its state until the reply. */
 void gateway_reject(struct call *);

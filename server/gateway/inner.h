@@ -87,6 +87,11 @@ struct gateway {
         bool has_joined, lacks_master, hands_over;
     } health;
     struct {
+        bool is_on;          /* The node has started without a cluster, and has not met all nodes yet. */
+        msec_t member_since; /* or 0 */
+        struct list held;    /* the waits of joining_holds */
+    } joining;
+    struct {
         msec_t forgotten_at, left_at; /* 0 unless the node is in that state (removal.c) */
         msec_t due;                   /* of removal_sweep, or 0 */
     } removal;
@@ -160,6 +165,12 @@ void link_write_frame(struct conn *, const struct link_frame *);
 /* ---- health.c ---- */
 void health_update(struct gateway *); /* after each step of the cluster machine */
 
+/* ---- joining.c ---- */
+void joining_init(struct gateway *);
+void joining_update(struct gateway *); /* after each step of the cluster machine */
+/* Requires `joining.is_on`. Returns true if the request has to wait. */
+bool joining_holds(struct client *, const struct command_entry *);
+
 /* ---- removal.c ---- */
 void removal_update(struct gateway *);         /* after each step of the cluster machine */
 bool removal_is_final(const struct gateway *); /* The node has been forgotten or reset. */
@@ -201,6 +212,7 @@ struct front {
     struct gateway_channel *channel; /* created on first use */
     struct list_node in_leaving;
     msec_t left_at;
+    msec_t awaits_joining_since;   /* see joining.c; 0 if it never has */
     struct gateway_watch *watches; /* sorted by slot */
     uint64_t *watched_keys;        /* from tx_key; NULL if there are too many */
     uint32_t watches_n, watched_keys_n;

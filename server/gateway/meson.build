@@ -40,6 +40,7 @@ gateway_sources = files(
   'health.c',
   'identity.c',
   'inbound_link.c',
+  'joining.c',
   'link.c',
   'merge.c',
   'merge_info.c',

@@ -57,10 +57,18 @@ static bool subscribes(const struct command_entry *cmd)
     return command_is(cmd, "subscribe") || command_is(cmd, "psubscribe") || command_is(cmd, "ssubscribe");
 }
 
-/* Health checks use PING and ROLE. A message or a subscription would succeed without reaching the other nodes. */
-static bool fails_in_isolation(const struct command_entry *cmd)
+bool gateway_uses_bus(const struct command_entry *cmd)
 {
-    return command_is(cmd, "ping") || command_is(cmd, "role") || command_is(cmd, "publish") || subscribes(cmd);
+    return command_is(cmd, "publish") || subscribes(cmd);
+}
+
+/* Health checks use PING and ROLE, and a new node must pass them so that it can be joined. A message or a subscription
+ * would succeed without reaching the other nodes. */
+static bool fails_in_isolation(struct node *node, const struct command_entry *cmd)
+{
+    if (gateway_is_isolated(node))
+        return command_is(cmd, "ping") || command_is(cmd, "role") || gateway_uses_bus(cmd);
+    return gateway_is_new(node) && gateway_uses_bus(cmd);
 }
 
 /* Client libraries repeat their subscriptions after a disconnect, but not after an error. */
@@ -81,7 +89,7 @@ static bool kills_own_script(const struct client *c, const struct command_entry 
 
 gateway_handler *gateway_classify(struct client *c, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
-    if (gateway_is_isolated(c->node) && fails_in_isolation(cmd))
+    if (fails_in_isolation(c->node, cmd))
         return reject_isolated;
     if ((c->flags & CLIENT_REPLICA_PORT) && command_is(cmd, "role"))
         return NULL;
