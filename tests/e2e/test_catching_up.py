@@ -311,12 +311,14 @@ def test_the_lag_keeps_growing_while_a_replica_cannot_hear_that_its_master_has_r
             assert replica.cmd("CLUSTER", "SAVECONFIG") == b"OK"
             kill(replica)
         wait_until(lambda: master.cmd("SET", "gap", bytes(150_000)) == b"OK", 30)
-        network.limit(master.ip, "400kbit", to=replica.ip)
+        network.limit(master.ip, "24kbit", to=replica.ip)     # A replica that has caught up once would have no limit.
         restart(replica)
         wait_until(lambda: replica.info("replication")["master_link_status"] == "up", 30)
         wait_until(lambda: master.cmd("SET", "large", bytes(10**7)) == b"OK", 30)
+        network.limit(master.ip, "400kbit", to=replica.ip)
         write_beyond_the_limit(master, 1.5)
         wait_until(lambda: int(replica.info("replication")["slave_lag_ms"]) > 5000, 30)     # The limit is two node timeouts.
+        assert replica.info("replication")["master_catching_up"] == "1"
         kill(master)
         wait_until(lambda: {"fail", "fail?"} & set(third.nodes()[name]["flags"]), 30)
         network.heal()

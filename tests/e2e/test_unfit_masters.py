@@ -7,6 +7,7 @@ import re
 import shutil
 import signal
 import subprocess
+import time
 from http.client import HTTPConnection
 
 import pytest
@@ -302,8 +303,9 @@ def test_a_master_does_not_give_way_to_replicas_that_cannot_be_elected(firewall)
                 with open(master.dir + "/nodes.conf", encoding="ascii") as f:
                     return "outdatedReplica " + name in f.read()
             wait_until(is_recorded, 30, 0.1)
-            pass_time(1)    # The record can begin just before the missed writes exceed the limit.
-            assert is_recorded()
+            # A replica that lacks about two node timeouts of writes may still be elected, so the gap must be well beyond that.
+            end = time.monotonic() + 3 * TIMEOUT_S
+            wait_until(lambda: is_recorded() and time.monotonic() > end, 60, 0.1)
             restart(outdated)
             writable([master])
         wait_until(lambda: "most voters cannot connect" in master.log(), 30)
