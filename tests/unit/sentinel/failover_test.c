@@ -675,6 +675,39 @@ Test(sentinel, a_minority_does_not_repeat_a_split_vote_early)
     end(w);
 }
 
+static bool somebody_has_chosen(const struct world *w)
+{
+    return world_had(w, 0, "+selected-slave") || world_had(w, 1, "+selected-slave") ||
+           world_had(w, 2, "+selected-slave");
+}
+
+/* Sentinel 0 takes the vote for split, although Sentinel 2 has elected the rival, whose replica then hangs. */
+Test(sentinel, a_vote_that_only_seems_split_leaves_one_master)
+{
+    int overlaps = 0;
+    for (uint64_t seed = 30; seed < 40; seed++) {
+        struct world *w = begin(seed, 3, 3);
+        for (int i = 0; i < 3; i++)
+            mem_free(world_ask(w, i, "SENTINEL set m failover-timeout 40000 quorum 2"));
+        mem_free(world_ask(w, 2, "SENTINEL set m quorum 4")); /* It only votes. */
+        w->severed[0][2] = w->severed[2][0] = true;
+        w->nodes[1].priority = 1;
+        world_run(w, 12000);
+        w->save_ms = 600;
+        w->nodes[0].gone = true;
+        (void)world_until(w, somebody_has_chosen, 60000, "a leader");
+        w->nodes[1].frozen = true;
+        world_run(w, 30000);
+        overlaps += world_had(w, 0, "+elected-leader") && world_had(w, 1, "+elected-leader");
+        int announced = world_master_seen_by(w, 0);
+        w->nodes[1].frozen = false;
+        (void)world_until(w, moved, 120000, "one master");
+        cr_expect(announced == 0 || world_master_seen_by(w, 0) == announced, "the clients' master keeps its role");
+        end(w);
+    }
+    cr_expect_gt(overlaps, 0);
+}
+
 /* Sentinel 0 is a candidate, and its requests do not arrive. */
 Test(sentinel, a_candidate_withdraws_after_voting_for_a_rival_in_a_newer_epoch)
 {

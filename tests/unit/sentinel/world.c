@@ -251,9 +251,9 @@ static bool is_gone(const struct world *w, int port)
 
 static bool is_silent(const struct world *w, const struct world_conn *c)
 {
-    bool to_sentinel = c->port >= SENTINEL_PORT;
+    int peer = c->port - SENTINEL_PORT;
     return w->apart[c->from] ||
-           (to_sentinel ? w->apart[c->port - SENTINEL_PORT] : w->nodes[c->port - FIRST_PORT].frozen);
+           (peer >= 0 ? w->apart[peer] || w->severed[c->from][peer] : w->nodes[c->port - FIRST_PORT].frozen);
 }
 
 /* What has arrived there, answered. */

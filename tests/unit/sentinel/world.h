@@ -59,6 +59,7 @@ struct world {
     struct sentinel *sentinels[SENTINELS_MAX];
     bool sentinel_gone[SENTINELS_MAX];
     bool apart[SENTINELS_MAX]; /* cut off from all others */
+    bool severed[SENTINELS_MAX][SENTINELS_MAX]; /* The first one's connections to the second are silent. */
     struct sentinel_actions actions[SENTINELS_MAX];
     struct world_node nodes[NODES_MAX];
     struct world_conn conns[CONNS_MAX];
