@@ -1,16 +1,16 @@
 /* Pub/Sub on a new or wiped node, whose messages and subscriptions would succeed without reaching the other nodes.
  *
- *   alone --it learns an owner of a slot--> meeting the others --it has links to all, or MEETING_MS--> joined
+ *   alone --it learns an owner of a slot--> meeting the others --links to all, or a node timeout--> joined
  *
- * These requests wait like the data commands. After gateway-timeout, they fail as on an isolated gateway (classify.c).
+ * A request waits for up to gateway-timeout in each state. A node that is still alone then rejects it (classify.c).
+ * One that has not met all others runs it, and the gateways that miss messages disconnect their subscribers (gaps.c).
  * A node that starts as a member does not wait, because the others count the messages that it misses. */
 #include "server/gateway/inner.h"
 
 #include "cluster/contact.h"
 #include "server/base/options.h"
+#include "server/clients/multi.h"
 #include "server/clients/wait.h"
-
-enum { MEETING_MS = 2000 }; /* A node that is down must not delay the messages for the others. */
 
 void joining_init(struct gateway *g)
 {
@@ -24,15 +24,15 @@ static bool has_met_all(struct gateway *g)
         return false;
     if (!g->joining.member_since)
         g->joining.member_since = gateway_now(g);
-    return gateway_now(g) - g->joining.member_since >= MEETING_MS ||
+    return gateway_now(g) - g->joining.member_since >= node_options(g->node)->cluster.node_timeout ||
            (cluster_ok(g->cluster) && cluster_is_linked_to_all(g->cluster));
 }
 
 /* The time counts for the connection, so that the requests of a pipeline do not wait one after another. */
 static bool is_overdue(const struct gateway *g, const struct front *f)
 {
-    msec_t waited_ms = gateway_now(g) - f->awaits_joining_since;
-    return !g->health.has_joined && waited_ms >= node_options(g->node)->gateway.timeout_ms;
+    msec_t asked = f->awaits_joining_since, since = asked > g->joining.member_since ? asked : g->joining.member_since;
+    return gateway_now(g) - since >= node_options(g->node)->gateway.timeout_ms;
 }
 
 void joining_update(struct gateway *g)
@@ -47,9 +47,17 @@ void joining_update(struct gateway *g)
     }
 }
 
+static bool uses_bus(void *unused, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    (void)unused, (void)argc, (void)argv;
+    return gateway_uses_bus(cmd);
+}
+
 bool joining_holds(struct client *c, const struct command_entry *cmd)
 {
-    if (!cmd || !gateway_uses_bus(cmd) || (c->flags & (CLIENT_AUTHENTICATED | CLIENT_MULTI)) != CLIENT_AUTHENTICATED)
+    if (!cmd || !(c->flags & CLIENT_AUTHENTICATED))
+        return false;
+    if (c->flags & CLIENT_MULTI ? !command_is_exec(cmd) || !multi_any(c, uses_bus, NULL) : !gateway_uses_bus(cmd))
         return false;
     struct gateway *g = node_gateway(c->node);
     struct front *f = client_extra(c);

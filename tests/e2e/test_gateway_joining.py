@@ -63,11 +63,31 @@ def test_a_node_that_never_joins_rejects_messages_and_subscriptions_and_keeps_no
             assert c.cmd("SUBSCRIBE", "news") == ISOLATED and c.is_closed(5)
 
 
-def test_a_silent_node_does_not_hold_the_messages_of_a_new_one():
-    with gateway_cluster(args=["--cluster-node-timeout", 240_000]) as cluster, subscribe(cluster.nodes[0], "news") as subscriber:
+def test_messages_wait_for_a_node_that_is_slow_to_meet_the_new_one():
+    with gateway_cluster(args=["--cluster-node-timeout", 60_000]) as cluster, contextlib.ExitStack() as stack:
+        subscriber = stack.enter_context(subscribe(cluster.nodes[2], "news"))
         new = cluster.add()
+        alone, transaction = (stack.enter_context(new.gateway(timeout=60)) for _ in range(2))
+        assert transaction.cmd("MULTI") == b"OK" and transaction.cmd(*PUBLISH) == b"QUEUED"
         with frozen(cluster.nodes[2]):
             introduce(cluster.nodes[0], new)
+            wait_until(lambda: new.cluster_info()["cluster_slots_assigned"] != "0", 30)
+            alone.send(encode(PUBLISH))
+            transaction.send(encode(["EXEC"]))
+            alone.quiet(3)
+            transaction.quiet()
+        assert isinstance(alone.read(), int) and isinstance(transaction.read(), list)
+        assert subscriber.read() == subscriber.read() == MESSAGE
+
+
+@pytest.mark.parametrize("limit", ["--gateway-timeout", "--cluster-node-timeout"])
+def test_a_node_that_stays_silent_does_not_hold_the_messages_of_a_new_one(limit):
+    patient = ["--cluster-node-timeout", 240_000, "--gateway-timeout", 240_000]
+    with gateway_cluster(args=patient) as cluster, subscribe(cluster.nodes[0], "news") as subscriber:
+        new = cluster.add(args=[limit, 3000])
+        with frozen(cluster.nodes[2]):
+            introduce(cluster.nodes[0], new)
+            wait_until(lambda: new.cluster_info()["cluster_slots_assigned"] != "0", 30)
             assert isinstance(ask(new, *PUBLISH), int)
             assert subscriber.read() == MESSAGE
 
