@@ -14,6 +14,15 @@ static const struct cluster_node *went_to(const struct cluster *c, unsigned slot
     return is_current && owner != c->me && !same_shard(owner, from) ? owner : NULL;
 }
 
+/* A target that has not taken the map may already own the slot by its config epoch. This node learns that when the map
+ * ends, and until then only the open slot leads clients to the keys. */
+static const struct cluster_node *target_outside_map(const struct cluster *c, unsigned slot)
+{
+    const struct cluster_node *to = move_get(&c->migrating, slot);
+    bool is_outside = to && c->ownership.live && to->ownership.stray_since;
+    return is_outside && !node_is(to, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) ? to : NULL;
+}
+
 static bool refuse(char error[ERROR_MAX], const char *format, ...) __attribute__((format(printf, 2, 3)));
 static bool refuse(char error[ERROR_MAX], const char *format, ...)
 {
@@ -50,6 +59,9 @@ static bool is_valid(const struct cluster *c, const struct cluster_command *cmd,
                       "with 'CLUSTER SETSLOT %u STABLE', or restore them, even if deleted since, with 'ouro-slots fix'",
                       slot, slot);
     bool opens = cmd->kind == CLUSTER_SETSLOT_MIGRATING && move_get(&c->migrating, slot) != n && n != c->me;
+    if (opens && target_outside_map(c, slot))
+        return refuse(error, "TRYAGAIN Hash slot %u is still being migrated to %.40s", slot,
+                      target_outside_map(c, slot)->name);
     if (opens && !cmd->allow_weaker && protection_refusal(c, n))
         return refuse(error, "%s", protection_refusal(c, n));
     if (ends && mine && n != c->me && cmd->keys_in_slot)
@@ -249,6 +261,7 @@ void moves_take_over(struct cluster *c)
  * snapshot of a standalone server, may hold the only copy, so the slot is opened for `redis-cli --cluster fix`. */
 void moves_loaded(struct cluster *c, const uint8_t *slots_with_keys, bool foreign)
 {
+    bool is_replica = node_is(c->me, CLUSTER_NODE_REPLICA);
     EACH_BIT(slots_with_keys, s)
     {
         struct cluster_node *owner = slot_owner(c, s);
@@ -256,7 +269,7 @@ void moves_loaded(struct cluster *c, const uint8_t *slots_with_keys, bool foreig
             continue;
         if (c->ownership.live && (!owner || !foreign)) /* The next term decides about these keys. */
             continue;
-        if (node_is(c->me, CLUSTER_NODE_REPLICA)) { /* it deletes them if it is promoted before its master does */
+        if (is_replica) { /* it deletes them if it is promoted before its master does */
             if (!foreign && owner != c->me->master)
                 departure_suspect(c, s);
         } else if (!owner) {

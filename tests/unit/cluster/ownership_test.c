@@ -663,7 +663,8 @@ Test(ownership, a_first_map_does_not_return_a_slot_that_was_given_away)
     done();
 }
 
-Test(ownership, a_first_map_does_not_undo_an_import)
+/* Node 1 completes an import just before the first map arrives, which still gives the slot to node 2. */
+static void import_outside_first_map(void)
 {
     found_again();
     cworld_freeze(&w, 1);
@@ -674,6 +675,37 @@ Test(ownership, a_first_map_does_not_undo_an_import)
     cr_assert_not(set_last_slot(1, CLUSTER_SETSLOT_NODE, 1).error);
     cworld_run_for(&w, 100);
     cr_assert(state_of(2)->live && !state_of(1)->live);
+}
+
+Test(ownership, a_slot_that_has_left_the_map_is_not_migrated_to_a_second_target)
+{
+    import_outside_first_map();
+    cr_assert_not(set_last_slot(2, CLUSTER_SETSLOT_NODE, 1).error);
+    cr_assert(set_last_slot(2, CLUSTER_SETSLOT_MIGRATING, 0).error);
+    cr_assert_not(set_last_slot(2, CLUSTER_SETSLOT_MIGRATING, 1).error);
+    cworld_run_for(&w, 2 * TIMEOUT);
+    settle();
+    cr_assert_eq(cworld_owner(&w, 2, 16383), 1);
+    done();
+}
+
+Test(ownership, a_migration_gets_another_target_if_the_first_is_inside_the_map_or_has_failed)
+{
+    found(6, 3);
+    cr_assert_not(set_last_slot(2, CLUSTER_SETSLOT_MIGRATING, 1).error);
+    cr_assert_not(set_last_slot(2, CLUSTER_SETSLOT_MIGRATING, 0).error);
+    done();
+    import_outside_first_map();
+    cworld_kill(&w, 1);
+    cworld_kill(&w, 4);
+    cworld_run_for(&w, 2 * TIMEOUT);
+    cr_assert_not(set_last_slot(2, CLUSTER_SETSLOT_MIGRATING, 0).error);
+    done();
+}
+
+Test(ownership, a_first_map_does_not_undo_an_import)
+{
+    import_outside_first_map();
     (void)change_slot(2, CLUSTER_DELSLOTS, 0);
     cr_assert(change_slot(2, CLUSTER_ADDSLOTS, 0).pending);
     cworld_run_for(&w, 2 * TIMEOUT);
