@@ -198,13 +198,15 @@ def churn(c, rng, sizes, total):
     (10 * MB, (1000, 60000)), (32 * MB, (4000, 30000)), (32 * MB, (1000, 200000)), (128 * MB, (10000, 2000000)),
 ])
 def test_a_full_cache_of_mixed_sizes_reuses_its_pages(start, limit, sizes):
+    """Eviction is random, and the faults come in bursts of up to a quarter of the limit, so the rate needs a long run."""
+    written = 12 * limit
     s, rng = start(["--maxmemory", limit, "--maxmemory-policy", "allkeys-lru"]), random.Random(1)
     empty = resident(s)
     with s.raw() as c:
         churn(c, rng, sizes, 3 * limit)
         faults = page_faults(s)
-        churn(c, rng, sizes, 4 * limit)
-        assert (page_faults(s) - faults) * 4096 < 4 * limit / 20
+        churn(c, rng, sizes, written)
+        assert (page_faults(s) - faults) * 4096 < written / 20
     assert peak_resident(s) - empty <= limit + max(limit, 16 * MB) / 4
 
 
