@@ -93,7 +93,8 @@ def test_a_cluster_without_keys_keeps_its_table_although_a_new_node_is_listed_fi
         expect(nodes, KEPT)
 
 
-def test_a_deletion_stays_although_the_node_with_the_keys_has_missed_it():
+@pytest.mark.parametrize("tool", ["ensure", "commands"])
+def test_a_deletion_stays_although_the_node_with_the_keys_has_missed_it(tool):
     with template_cluster(lines=LINES) as cluster:
         master, other, stale = cluster.nodes
         write_key(master, 2)
@@ -104,7 +105,15 @@ def test_a_deletion_stays_although_the_node_with_the_keys_has_missed_it():
         for node in (master, other):
             assert node.cmd("FLUSHALL") == node.cmd("CLUSTER", "RESET") == b"OK"
         assert setting(stale, "hz") == b"15"
-        ensure([stale, master, other])
+        if tool == "ensure":
+            ensure([stale, master, other])
+        else:  # The node looks like a complete cluster when it meets a peer, and no second peer can make up for that.
+            slot = stale.cmd("CLUSTER", "KEYSLOT", "key")
+            assert stale.cmd("CLUSTER", "ADDSLOTSRANGE", 0, slot - 1, slot + 1, 16383) == b"OK"
+            wait_current(stale)
+            master.meet(stale)
+            expect([stale, master], KEPT)
+            other.meet(stale)
         expect(cluster.nodes, KEPT)
         assert stale.cmd("GET", "key") == b"1"
 
