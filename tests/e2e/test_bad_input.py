@@ -6,7 +6,6 @@ import resource
 import shutil
 import socket
 import subprocess
-import time
 
 import pytest
 
@@ -152,10 +151,10 @@ def test_globs_that_explode_in_naive_matchers(shared, raw):
                             (["COMMAND", "LIST", "FILTERBY", "PATTERN", pattern], []),
                             (["PUBSUB", "CHANNELS", pattern], []), (["KEYS", "[^" * 2000], None),
                             (["KEYS", "\\" * 5001], []), (["KEYS", "*" * 100000], None)):
-            began = time.monotonic()
+            before = shared.cpu_s()
             got = raw.cmd(*args)
             assert reply is None or got == reply, (args[0], got)
-            assert time.monotonic() - began < 2, args[0]
+            assert shared.cpu_s() - before < 2, args[0]
 
 
 def test_maxmemory_in_the_middle_of_a_pipeline(server):

@@ -690,12 +690,12 @@ def test_acl_of_the_default_user(raw):
     assert raw.cmd("ACL", "DRYRUN", "default", "CONFIG", "nosuch") == "ERR Command 'CONFIG' not found"
 
 
-def test_keys_is_not_slow_for_silly_patterns(raw):
+def test_keys_is_not_slow_for_silly_patterns(shared, raw):
     raw.cmd("SET", "a" * 100, 1)
-    began = time.monotonic()
+    before = shared.cpu_s()
     raw.send(encode(["KEYS", "a*" * 40 + "b"]))
-    raw.read(20)
-    assert time.monotonic() - began < 5
+    assert raw.read(20) == []
+    assert shared.cpu_s() - before < 5
 
 
 def test_time_goes_on_within_a_pipeline(shared, raw):

@@ -1,7 +1,5 @@
 """MULTI, EXEC, DISCARD and WATCH, as clients rely on them."""
 
-import time
-
 import pytest
 
 from cluster import NEWEST_PEERS
@@ -180,7 +178,7 @@ def test_100000_watched_keys(shared):
     of keys (in Redis 7.0 it does: this test takes minutes there)."""
     n = 100000
     with shared.raw() as a, shared.raw() as b:
-        began = time.monotonic()
+        before = shared.cpu_s()
         for i in range(0, n, 1000):
             a.send(encode(["WATCH"] + ["w%d" % j for j in range(i, i + 1000)]))
         for _ in range(n // 1000):
@@ -194,7 +192,7 @@ def test_100000_watched_keys(shared):
             a.send(encode(["WATCH"] + ["w%d" % j for j in range(i, i + 1000)]))
             assert a.read(30) == b"OK"
         assert a.cmd("UNWATCH") == b"OK"
-        assert time.monotonic() - began < 10
+        assert shared.cpu_s() - before < 10
         assert b.cmd("PING") == b"PONG"
 
 
