@@ -6,7 +6,6 @@ import http.client
 import os
 import pathlib
 import resource
-import signal
 import socket
 import subprocess
 
@@ -325,8 +324,9 @@ def test_nothing_reveals_the_secret():
                 replies.append(monitor.read())
         replies.append(pathlib.Path("/proc/%d/cmdline" % server.pid).read_bytes())
         server.may_report = True
-        server.send_signal(signal.SIGABRT)
-        server.wait_exit()
+        with server.raw() as c:
+            c.send(encode(["DEBUG", "PANIC"]))
+            server.wait_exit()
         assert "cluster_secret:required" in server.output()
         text = repr(replies).encode() + b"".join(path.read_bytes() for path in pathlib.Path(server.dir).iterdir() if path.is_file())
         assert [line[:300] for line in text.splitlines() if SECRET.encode() in line or OTHER.encode() in line] == []

@@ -5,6 +5,7 @@ import re
 import shutil
 import signal
 import time
+from pathlib import Path
 
 import pytest
 
@@ -82,6 +83,25 @@ def test_stop_and_continue(start):
         assert c.read() == b"v"
 
 
+def signal_while_idle(server, number):
+    """Delivers the signal while the event loop waits. At another instruction, a queue can be half updated or the allocator's lock can
+    be held, and the crash report then ends early."""
+    process = Path("/proc/%d" % server.pid)
+    waits = "426", "232", "22"   # io_uring_enter, epoll_wait on x86-64, and epoll_pwait on ARM64
+
+    def stop_in_the_wait():
+        server.send_signal(signal.SIGSTOP)
+        wait_until(lambda: "\nState:\tT" in (process / "status").read_text("ascii"), what="the server stops")
+        if (process / "syscall").read_text("ascii").split()[0] in waits:
+            return True
+        server.send_signal(signal.SIGCONT)
+        return False
+
+    wait_until(stop_in_the_wait, what="the server is idle")
+    server.send_signal(number)
+    server.send_signal(signal.SIGCONT)
+
+
 @pytest.mark.crashes
 @pytest.mark.ouro_only
 @pytest.mark.parametrize("how", ["SIGSEGV", "SIGABRT", "DEBUG"])
@@ -94,7 +114,7 @@ def test_a_crash_leaves_a_report(start, how):
             c.send(encode(["DEBUG", "SEGFAULT"]))
             assert c.is_closed(10)
         else:
-            s.send_signal(getattr(signal, how))
+            signal_while_idle(s, getattr(signal, how))
         code = s.wait_exit()
     assert code != 0
     log = s.output()
@@ -119,7 +139,7 @@ def test_the_memory_test_of_a_crash_report_survives_preemption(start):
         for pid in s.pid, 0:
             os.sched_setaffinity(pid, {min(cpus)})
         os.setpriority(os.PRIO_PROCESS, s.pid, 5)
-        s.send_signal(signal.SIGSEGV)
+        signal_while_idle(s, signal.SIGSEGV)
         wait_until(lambda: s.process.poll() is not None, 60, 0.00001, "the server exits")   # Each wakeup preempts it.
     finally:
         os.sched_setaffinity(0, cpus)
@@ -131,7 +151,7 @@ def test_a_crash_without_a_memory_test_or_a_report(start):
     for directive, expected in (("crash-memcheck-enabled", True), ("crash-log-enabled", False)):
         s = start(["--" + directive, "no"])
         s.may_report = True
-        s.send_signal(signal.SIGSEGV)
+        signal_while_idle(s, signal.SIGSEGV)
         assert s.wait_exit() != 0
         assert ("BUG REPORT END" in s.output()) == expected
         assert "[RAM check]" not in s.output()
