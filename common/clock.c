@@ -5,11 +5,17 @@
 
 #include "common/assert.h"
 
-static usec_t read_clock(clockid_t id)
+static struct timespec read_timespec(clockid_t id)
 {
     struct timespec ts;
     int r = clock_gettime(id, &ts);
     ASSERT(r == 0);
+    return ts;
+}
+
+static usec_t read_clock(clockid_t id)
+{
+    struct timespec ts = read_timespec(id);
     return (usec_t)ts.tv_sec * 1000000 + ts.tv_nsec / 1000;
 }
 
@@ -26,4 +32,10 @@ usec_t clock_monotonic_us(void)
 usec_t clock_thread_cpu_us(void)
 {
     return read_clock(CLOCK_THREAD_CPUTIME_ID);
+}
+
+int64_t clock_raw_ns(void)
+{
+    struct timespec ts = read_timespec(CLOCK_MONOTONIC_RAW);
+    return (int64_t)ts.tv_sec * 1000000000 + ts.tv_nsec;
 }

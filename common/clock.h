@@ -24,6 +24,7 @@ static inline usec_t clock_deadline_us(msec_t at)
 usec_t clock_wall_us(void);
 usec_t clock_monotonic_us(void);  /* goes on while the machine is suspended, as the rest of the world does */
 usec_t clock_thread_cpu_us(void); /* processor time of this thread: a system call */
+int64_t clock_raw_ns(void);       /* Monotonic time whose rate NTP does not adjust. */
 
 extern bool clock_counter_is_constant; /* set by clock_ticks_calibrate */
 

@@ -1,8 +1,15 @@
-/* Calibration of clock_ticks: counts ticks over a millisecond of the monotonic clock. */
+/* Calibration of clock_ticks: counts ticks over a millisecond of the raw monotonic clock. */
 #include "common/clock.h"
 
 #include <stdio.h>
 #include <string.h>
+
+enum { MEASURED_NS = 1000000, ATTEMPTS = 8 };
+
+struct reading {
+    uint64_t ticks;
+    int64_t ns;
+};
 
 uint64_t clock_tick_length = (uint64_t)1 << 32;
 bool clock_counter_is_constant;
@@ -29,24 +36,43 @@ static bool kernel_says_constant(void)
     return constant;
 }
 
+/* Reads both clocks at nearly the same moment. The thread can be interrupted between two reads, so this keeps the
+ * attempt that took the fewest ticks. */
+static struct reading read_both(void)
+{
+    struct reading best = { 0 };
+    uint64_t shortest = UINT64_MAX;
+    for (int i = 0; i < ATTEMPTS; i++) {
+        uint64_t before = clock_ticks();
+        int64_t ns = clock_raw_ns();
+        uint64_t took = clock_ticks() - before;
+        if (took <= shortest) {
+            shortest = took;
+            best = (struct reading){ .ticks = before + took / 2, .ns = ns };
+        }
+    }
+    return best;
+}
+
 /* Returns false if the counter has stepped back. The length would then round to 0, and others divide by it. */
 static bool measure_tick_length(void)
 {
-    usec_t begin_us = clock_monotonic_us();
-    uint64_t begin = clock_ticks();
-    usec_t now_us;
-    do {
-        now_us = clock_monotonic_us();
-    } while (now_us - begin_us < 1000);
-    uint64_t end = clock_ticks();
-    if (end > begin)
-        clock_tick_length = (uint64_t)(((unsigned __int128)(now_us - begin_us) * 1000 << 32) / (end - begin));
-    return end >= begin;
+    struct reading begin = read_both();
+    while (clock_raw_ns() - begin.ns < MEASURED_NS)
+        ;
+    struct reading end = read_both();
+    if (end.ticks > begin.ticks)
+        clock_tick_length = (uint64_t)(((unsigned __int128)(end.ns - begin.ns) << 32) / (end.ticks - begin.ticks));
+    return end.ticks >= begin.ticks;
 }
 
 void clock_ticks_calibrate(void)
 {
     clock_counter_is_constant = kernel_says_constant();
+    if (!clock_counter_is_constant) {
+        clock_tick_length = (uint64_t)1000 << 32; /* A tick is a microsecond. */
+        return;
+    }
     while (!measure_tick_length())
         ;
 }

@@ -1,6 +1,4 @@
-"""What operators look at: INFO, MONITOR, SLOWLOG, LATENCY, COMMAND, OBJECT, DEBUG, MEMORY.
-
-The clock that times commands is calibrated at startup and can be a few percent slow, so each sleep is longer than the expected duration."""
+"""What operators look at: INFO, MONITOR, SLOWLOG, LATENCY, COMMAND, OBJECT, DEBUG, MEMORY."""
 
 import re
 import time
@@ -157,7 +155,7 @@ class TestInfo:
     def test_the_time_of_turns(self, server):
         began = time.monotonic()
         with server.raw() as c:
-            c.cmd("DEBUG", "SLEEP", "0.06")
+            c.cmd("DEBUG", "SLEEP", "0.05")
             info = dict(server.info(), **server.info("debug"))
             most = int((time.monotonic() - began + 5) * 1000000)
             assert 50000 <= int(info["eventloop_duration_cmd_sum"]) < most
@@ -225,7 +223,8 @@ class TestInfo:
                 c.read()
             assert waiting.read() == [b"list", b"x"]
         assert re.search(r"calls=6,", server.info("commandstats")["cmdstat_get"])
-        assert 540000 <= usec("debug") and 270000 <= usec("exec")
+        # the measuring clock is calibrated at the start, and may be a little off
+        assert 590000 <= usec("debug") and 295000 <= usec("exec")
         assert max(usec("get"), usec("rpush"), usec("multi")) < 150e3
 
     def test_error_statistics(self, server):
@@ -306,7 +305,7 @@ class TestSlowlog:
             got = c.cmd("SLOWLOG", "GET")
             assert len(got) == 1
             number, at, micros, args, address, name = got[0]
-            assert number == 0 and abs(at - time.time()) < 3 and 450e3 <= micros < 3e6
+            assert number == 0 and abs(at - time.time()) < 3 and 490e3 <= micros < 3e6
             assert args == [b"DEBUG", b"SLEEP", b"0.5"]
             assert name == b"slow-one"
             assert address.startswith(b"127.0.0.1:")
@@ -349,7 +348,7 @@ class TestLatency:
     def test_events(self, server):
         server.config_set("latency-monitor-threshold", 20)
         with server.raw() as c:
-            c.cmd("DEBUG", "SLEEP", "0.06")
+            c.cmd("DEBUG", "SLEEP", "0.05")
             latest = c.cmd("LATENCY", "LATEST")
             event = [e for e in latest if e[0] == b"command"]
             assert event
@@ -367,7 +366,7 @@ class TestLatency:
     def test_the_threshold_may_be_below_that_of_the_slow_log(self, server):
         server.config_set("latency-monitor-threshold", 1)
         with server.raw() as c:
-            c.cmd("DEBUG", "SLEEP", "0.003")
+            c.cmd("DEBUG", "SLEEP", "0.002")
             assert c.cmd("LATENCY", "HISTORY", "command")[0][1] >= 2
 
     def test_histogram(self, server):

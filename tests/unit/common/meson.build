@@ -12,6 +12,7 @@ foreach name : [
     'memory/blob',
     'buf',
     'clock',
+    'clock_ticks',
     'containers',
     'crc',
     'durable',

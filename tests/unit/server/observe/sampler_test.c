@@ -87,7 +87,7 @@ Test(sampler, counters_are_rates)
 
 Test(sampler, the_longest_command_counts_once)
 {
-    cr_assert_str_eq(ask(p, "DEBUG SLEEP 0.04"), "OK"); /* The calibrated clock can run slightly slow. */
+    cr_assert_str_eq(ask(p, "DEBUG SLEEP 0.03"), "OK");
     cr_assert_str_eq(ask(p, "GET a"), "nil");
     node_probe(&h, take, NULL);
     cr_expect_geq(row[SERIES_COMMAND_MAX], 0.03f);
