@@ -1,8 +1,12 @@
-"""The threads and the open files of a process. Each can disappear between the listing and the read, which raises an OSError."""
+"""The state, the threads and the open files of a process. Each can disappear between the listing and the read, which raises an OSError."""
 
 import contextlib
 import os
 from pathlib import Path
+
+
+def is_stopped(pid: int) -> bool:
+    return "\nState:\tT" in Path(f"/proc/{pid}/status").read_text("ascii")
 
 
 def threads_of(pid):

@@ -6,6 +6,7 @@ import socket
 from typing import Any, Callable, Iterator, Sequence
 
 from harness import Closed, Raw, Server, WaitTimeout, encode, wait_until
+from procfs import is_stopped
 from replication_harness import FAST, of_master
 
 Start = Callable[..., Server]
@@ -64,16 +65,13 @@ def start_shard(start: Start, replicas: int = 1, timeout_ms: int = 1000, args: S
 @contextlib.contextmanager
 def stopped(server: Server) -> Iterator[None]:
     """Suspends the process for the duration of the block, and fails if something else resumes it."""
-    def is_stopped() -> bool:
-        with open("/proc/%d/stat" % server.pid, encoding="ascii") as f:
-            return f.read().rsplit(")", 1)[1].split()[0] == "T"
     server.send_signal(signal.SIGSTOP)
     try:
-        wait_until(is_stopped, what="the process is stopped")
+        wait_until(lambda: is_stopped(server.pid), what="the process is stopped")
         yield
     finally:
         if server.alive():
-            still_stopped = is_stopped()
+            still_stopped = is_stopped(server.pid)
             server.send_signal(signal.SIGCONT)
             assert still_stopped, "the server was resumed before the end of the block"
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from harness import BINARY, Error, encode, pass_time, wait_until
-from procfs import threads_of
+from procfs import is_stopped, threads_of
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
@@ -86,13 +86,12 @@ def test_stop_and_continue(start):
 def signal_while_idle(server, number):
     """Delivers the signal while the event loop waits. At another instruction, a queue can be half updated or the allocator's lock can
     be held, and the crash report then ends early."""
-    process = Path("/proc/%d" % server.pid)
     waits = "426", "232", "22"   # io_uring_enter, epoll_wait on x86-64, and epoll_pwait on ARM64
 
     def stop_in_the_wait():
         server.send_signal(signal.SIGSTOP)
-        wait_until(lambda: "\nState:\tT" in (process / "status").read_text("ascii"), what="the server stops")
-        if (process / "syscall").read_text("ascii").split()[0] in waits:
+        wait_until(lambda: is_stopped(server.pid), what="the server stops")
+        if Path("/proc/%d/syscall" % server.pid).read_text("ascii").split()[0] in waits:
             return True
         server.send_signal(signal.SIGCONT)
         return False
