@@ -250,7 +250,7 @@ sim_steps=(sim-scenarios sim-replication sim-bus sim-clusters sim-sentinel sim-s
 
 schedule() {
     [ "$ci" = 0 ] && ! selected sim e2e rest-epoll lanes sample-lanes seccomp drill sample-compare compare differential || server_built || return 0
-    wait
+    wait_for_jobs
     start_job at_idle_priority build_ahead
     ! selected compose package || start_job prepare_containers
     start_job at_idle_priority run_steps "${sim_steps[@]}" patches lint fuzz chart models
@@ -259,9 +259,15 @@ schedule() {
     start_job run_steps package bare-systems debian13 unstable
     # sim-large needs six times as much CPU time in the background, where it is interrupted often.
     run_steps unit sanitizer-unit differential sanitizer-differential sim-large arm64
-    wait
+    wait_for_jobs
     ! selected compose bare-systems || docker image prune -f --filter label=ouro.stage=build >/dev/null 2>&1 || true
     run_steps compatibility kubernetes mutants compare benchmarks
+}
+
+# A plain `wait` also waits for process substitutions. Bash can miss the end of one, and then waits for the progress loop forever.
+wait_for_jobs() {
+    local pid
+    for pid in $(jobs -p); do wait "$pid" || true; done
 }
 
 # Makes the builds that later steps need, in the order of need. A failed build is reported as a step of its own.

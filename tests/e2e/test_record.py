@@ -1,5 +1,6 @@
 """Which steps tools/test considers due, and what it records. Each test has a small git repository with the real scripts."""
 
+import contextlib
 import os
 import pathlib
 import shutil
@@ -49,10 +50,15 @@ class Project:
         self.git("commit", "-qm", "change")
         return self.git("rev-parse", "HEAD")
 
+    @contextlib.contextmanager
     def start(self, *arguments):
         """The tests may run as a background job, which ignores SIGINT."""
-        return subprocess.Popen(["env", "--default-signal=INT", "tools/test", *arguments], cwd=self.top, env=self.environment, text=True,
-                                start_new_session=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        with subprocess.Popen(["env", "--default-signal=INT", "tools/test", *arguments], cwd=self.top, env=self.environment, text=True,
+                              start_new_session=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+            try:
+                yield process
+            finally:
+                process.terminate()
 
     def run(self, *arguments):
         """Returns the exit code and the steps that ran."""
@@ -71,7 +77,8 @@ class Project:
 # ---- The inputs of the real steps ----
 
 E2E = {"conftest.py": "import harness\n", "harness.py": "ROOT = 1\n", "guide.py": "from harness import ROOT\n", "test_plain.py": "",
-       "test_base.py": "", "test_user.py": "from test_base import helper\n", "test_reader.py": "import guide\n"}
+       "test_base.py": "", "test_user.py": "from test_base import helper\n", "test_reader.py": "import guide\n",
+       "test_references.py": "from harness import ROOT\n"}
 RUN_THE_SERVER = set("""unit quick fuzz e2e-uring e2e-epoll seccomp differential sanitizer-unit sanitizer-e2e sanitizer-differential drill
     sample-compare compose package rest-epoll rest-sanitizer arm64 bare-systems unstable debian13 compatibility kubernetes mutants compare""".split())
 
@@ -103,14 +110,16 @@ def test_a_changed_source_makes_every_step_due_that_runs_the_server(due_after, p
 @pytest.mark.parametrize("path, files, steps, others", [
     ("docs/memory.md", "test_reader.py", "lint drill package", "unit sim-bus sanitizer-unit differential"),
     ("server/README.md", "test_reader.py", "lint", "unit drill compose fuzz"),
-    ("tests/e2e/test_base.py", "test_base.py test_user.py test_reader.py", "lint", "unit drill differential"),
+    ("tests/e2e/test_base.py", "test_base.py test_user.py", "lint", "unit drill differential compatibility"),
+    ("tests/e2e/test_reader.py", "test_reader.py", "lint", "unit"),
+    ("tests/flaky.txt", "", "lint", "unit"),
     ("tests/e2e/harness.py", "test_base.py test_user.py test_reader.py test_plain.py", "seccomp", "unit sim-bus"),
     ("tests/sim/world.c", "test_reader.py", "sim-bus sim-strong unit mutants", "drill compose"),
     ("tests/model/strong.pml", "test_reader.py", "models", "unit sim-bus"),
 ])
 def test_another_change_makes_only_its_readers_due(due_after, path, files, steps, others):
     due = due_after(path)
-    assert due["e2e-uring"] == set(files.split())
+    assert due["e2e-uring"] == {*files.split(), "test_references.py"}
     assert set(steps.split()) <= set(due) and not set(others.split()) & set(due)
 
 
@@ -120,6 +129,14 @@ def test_every_step_is_defined_and_scheduled():
         run_steps() { for name; do declare -F "step_${name//-/_}"; done; }; schedule"""
     scheduled = subprocess.check_output(["bash", "-ec", script], cwd=TOP, text=True).split()
     assert sorted(scheduled) == sorted("step_" + step.replace("-", "_") for step in steps)
+
+
+def test_the_schedule_waits_for_its_jobs_and_for_no_process_substitution():
+    """Bash can miss the end of a process substitution, which then seems to run forever like this one."""
+    script = """. tools/steps.sh; ci=0; selected() { false; }; start_job() { { sleep 0.2; "$@"; false; } & }; at_idle_priority() { "$@"; }
+        run_steps() { echo "$1"; }; exec 7> >(cat); schedule"""
+    started = subprocess.check_output(["bash", "-ec", script], cwd=TOP, text=True, timeout=60).split()
+    assert {"sim-scenarios", "compose", "package"} <= set(started[:-1]) and started[-1] == "compatibility"
 
 
 # ---- Recording ----
