@@ -6,6 +6,7 @@ import itertools
 import os
 import signal
 import threading
+from pathlib import Path
 
 import pytest
 
@@ -29,6 +30,8 @@ def three_nodes(shards=1, others=None, timeout=TIMEOUT, args=(), tls=False):
     """The first `shards` nodes are masters. All but the first run the program `others`. Each has its own address."""
     common = ["--cluster-node-timeout", timeout, "--shutdown-timeout", 1, "--client-output-buffer-limit", "pubsub 0 0 0"]
     with private_network() as network, GatewayCluster([*(["--cluster-voter", "yes"] if shards == 1 else []), *args]) as cluster:
+        # The links should be slow but working. BBR keeps the fast link's rate after a change, and loses most packets for seconds.
+        Path("/proc/sys/net/ipv4/tcp_congestion_control").write_text("reno")
         for i in range(3):
             address = f"127.0.1.{i + 1}"
             secure = tls_args(free_port(), cluster="yes", replication="yes") if tls else []
