@@ -77,6 +77,9 @@ def taken_over(cluster, replica):
 
 def exchange(cluster, replica, *how):
     master = cluster.master_of(replica)
+    if replica.program:     # Nodes with an ownership map ignore its request for votes, and end the map just after it has joined.
+        wait_until(lambda: all(n.cluster_info().get("cluster_ownership_map_status") != "active" for n in cluster.alive()),
+                   what="the map has ended")
     assert replica.cmd("CLUSTER", "FAILOVER", *how) == b"OK"
     try:
         wait_until(replica.is_master, 15)
