@@ -10,13 +10,14 @@ pytestmark = pytest.mark.ouro_only
 
 def increment_without_reading(c, server):
     """Returns when the server has run every request, and has over 2 MB of unread replies."""
-    first = 10 ** 18
-    c.send(encode(["CLIENT", "SETNAME", "writer"]) + encode(["SET", "counter", first]))
+    c.send(encode(["CLIENT", "SETNAME", "writer"]) + encode(["SET", "counter", 10 ** 18]))
     sent, client = 0, server.redis()
     while not any(row["name"] == "writer" and int(row["omem"]) > 2 * MB for row in client.client_list()):
         c.send(encode(["INCR", "counter"]) * 5000)
         sent += 5000
-        wait_until(lambda n=sent: int(client.get("counter") or 0) == first + n, 30, 0.01)
+        # The counter itself can be evicted, because keys that were used in the same second are equally old.
+        wait_until(lambda n=sent: client.info("commandstats").get("cmdstat_incr", {}).get("calls") == n, 30, 0.01)
+    assert not client.info("errorstats")
 
 
 @pytest.mark.parametrize("large_replies_read", [0, 300])
