@@ -376,7 +376,7 @@ def test_connections_are_kept_and_limited(listen):
     for c in large:
         c.close()
     wait_until(lambda: get(server.http)[0] == 200)
-    assert int(server.info("clients")["connected_clients"]) == 1
+    wait_until(lambda: server.info("clients")["connected_clients"] == "1")
 
 
 def test_the_port_can_be_changed_while_the_server_runs(listen):

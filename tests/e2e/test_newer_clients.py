@@ -135,6 +135,7 @@ class TestFilters:
             reader.cmd("CLIENT", "CAPA", "redirect")
             reader.cmd("MULTI")
             listener.cmd("SUBSCRIBE", "channel")
+            wait_until(lambda: lister.cmd("CLIENT", "LIST").count(b"\n") == 3, what="the startup check's connection is gone")
             yield lister, ids, (lister, reader, listener)
 
     @pytest.mark.parametrize("options, found", [

@@ -466,6 +466,7 @@ def test_a_failover_by_sentinel_just_closes_blocked_clients(start):
     with master.raw() as blocked, master.raw() as c:
         blocked.send(harness.encode(["BLPOP", "nothing", 0]))
         wait_until(lambda: master.info("clients")["blocked_clients"] == "1")
+        wait_until(lambda: c.cmd("CLIENT", "LIST").count(b"\n") == 2, what="the closed connections are gone")
         c.cmd("MULTI")
         c.cmd("REPLICAOF", "127.0.0.1", other.port)
         c.cmd("CLIENT", "KILL", "TYPE", "normal")
@@ -503,7 +504,7 @@ def test_info_role_and_client_list(start):
         assert r.cmd("ROLE")[:4] == [b"slave", b"127.0.0.1", master.port, b"connected"]
         assert b" flags=S " in m.cmd("CLIENT", "LIST", "TYPE", "replica")
         assert b" flags=M " in r.cmd("CLIENT", "LIST", "TYPE", "master")
-        assert master.info("clients")["connected_clients"] == "2"       # this one and INFO's
+        wait_until(lambda: master.info("clients")["connected_clients"] == "2")      # this one and INFO's
         lag = m.cmd("REPLICATION", "LAG")
         assert lag[:2] == [b"role", b"master"]
 

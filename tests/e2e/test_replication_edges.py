@@ -37,6 +37,7 @@ def test_the_link_is_a_client_of_its_own(start):
     with replica.raw() as c:
         line = dict(w.split("=", 1) for w in c.cmd("CLIENT", "LIST", "TYPE", "master").decode().split())
         assert b" flags=M " not in c.cmd("CLIENT", "LIST", "TYPE", "normal")
+        wait_until(lambda: c.cmd("CLIENT", "LIST").count(b"\n") == 2, what="the closed connections are gone")
         assert c.cmd("CLIENT", "KILL", "TYPE", "normal") == 0    # Sentinel sends that to replicas
     assert (line["flags"], line["user"], line["addr"]) == ("M", "(superuser)", "127.0.0.1:%d" % master.port)
 
