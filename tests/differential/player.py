@@ -34,6 +34,7 @@ class Link:
         self.closed = False
         self.id = None
         self.lags = False       # It has used tracking on a gateway, where invalidations can follow later replies.
+        self.has_bcast = False  # It has asked for tracking in broadcasting mode.
         self.pending = 0        # blocking commands sent whose replies were not collected yet
         if resp3:
             self.talk([b"HELLO", b"3"])
@@ -229,11 +230,14 @@ class Player:
         return links
 
     def _batch_limit(self, conn, steps):
-        """In a pipeline, a later command could end the tracking before a gateway has delivered an invalidation."""
+        """In a pipeline, a later command could end the tracking before a gateway has delivered an invalidation.
+        BCAST sends one message for each event loop iteration, and a stall can split any pipeline into several."""
         links = self._links(conn)
         for link in links:
             link.lags |= link.server.gateway and any(step[0] == conn and step[1][:3] == TRACKING_ON for step in steps)
-        return 1 if any(link.lags for link in links) else BATCH
+        words = [word.upper() for word in steps[0][1]]
+        links[0].has_bcast |= words[:3] == TRACKING_ON and b"BCAST" in words
+        return 1 if any(link.lags for link in links) or any(other[0].has_bcast for other in self.conns.values()) else BATCH
 
     def _await_invalidations(self):
         """An invalidation passes through a session and a barrier, which takes several iterations of the event loop."""
